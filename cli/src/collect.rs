@@ -3,7 +3,6 @@
 use clap::Args;
 use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
-use predis_cli_common::home;
 use predis_cli_common::key_file;
 use predis_cli_common::logging;
 use predis_cli_common::output;
@@ -78,7 +77,7 @@ pub(crate) fn run(args: &CollectArgs) -> Result<(), Failure> {
         }
         _ => Failure::failed(error),
     })?;
-    let key = args.key.clone().map_or_else(|| home::file("access-log.key"), Ok)?;
+    let key = key_file::access_log_key_path(args.key.as_deref())?;
     let limits = Limits {
         keep_ms: millis(args.keep),
         keep_bytes: args.keep_size,

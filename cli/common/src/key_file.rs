@@ -16,6 +16,11 @@ use std::{
 };
 use zeroize::Zeroizing;
 
+/// Returns the file with the key of the access logs: the given one, or else the default.
+pub fn access_log_key_path(given: Option<&Path>) -> Result<PathBuf, Failure> {
+    given.map_or_else(|| home::file("access-log.key"), |path| Ok(path.to_owned()))
+}
+
 /// The `--key` flag of the commands that sign models.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KeyArgs {
@@ -34,12 +39,17 @@ impl KeyArgs {
 
 /// Reads a 32-byte secret stored as hexadecimal digits, creating the file if it is missing.
 pub fn secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
-    let text = read(path, || {
+    create_if_missing(path, || {
         let mut secret = Zeroizing::new([0; 32]);
         OsRng.try_fill_bytes(&mut *secret)?;
         Ok(HEXLOWER_PERMISSIVE.encode(&*secret) + "\n")
     })?;
-    let secret = from_hex(&text).map(Zeroizing::new);
+    existing_secret(path)
+}
+
+/// Like [`secret`], but fails if the file is missing.
+pub fn existing_secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
+    let secret = from_hex(&pem_file::read_key(path)?).map(Zeroizing::new);
     secret.ok_or_else(|| {
         Failure::usage(anyhow!("{} must contain a key of 64 hexadecimal digits", path.display()))
     })
@@ -53,20 +63,21 @@ pub fn from_hex(text: &str) -> Option<[u8; 32]> {
 
 /// Reads an Ed25519 key and returns it in PKCS#8 format, creating the file if it is missing.
 pub fn signing(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let text = read(path, || Ok(KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem()))?;
+    create_if_missing(path, || Ok(KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem()))?;
+    let text = pem_file::read_key(path)?;
     let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         Failure::usage(anyhow!("{} does not contain a PKCS#8 private key in PEM format", path.display()))
     })?;
     Ok(Zeroizing::new(key.secret_pkcs8_der().to_vec()))
 }
 
-fn read(path: &Path, new: fn() -> anyhow::Result<String>) -> Result<Zeroizing<String>, Failure> {
+fn create_if_missing(path: &Path, new: fn() -> anyhow::Result<String>) -> Result<(), Failure> {
     if !path.exists() {
         let made = new().and_then(|text| make(path, &Zeroizing::new(text)));
         made.with_context(|| format!("cannot create the key file {}", path.display()))
             .map_err(Failure::failed)?;
     }
-    pem_file::read_key(path)
+    Ok(())
 }
 
 /// Writes a new key with mode 600. If another process has created the file meanwhile, its key is kept.

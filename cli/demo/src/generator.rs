@@ -167,7 +167,7 @@ impl Iterator for Generator {
         self.time_s += gap / self.wave();
         self.issued += 1;
         let key = Bytes::from(format!("object:{object:07}"));
-        Some(Request { time_ms, key, size_bytes: size_bytes(self.seed, object), cost_us: None })
+        Some(Request::read(time_ms, key, size_bytes(self.seed, object)))
     }
 }
 

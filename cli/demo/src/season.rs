@@ -86,8 +86,7 @@ mod tests {
 
     #[test]
     fn half_of_the_requests_are_for_tickets_and_then_for_searches_and_reports() {
-        let plain =
-            |_| Request { time_ms: 0, key: Bytes::from_static(b"object"), size_bytes: 1, cost_us: None };
+        let plain = |_| Request::read(0, Bytes::from_static(b"object"), 1);
         let keys = || Season::new((0..40_000).map(plain), 40_000).map(|request| request.key);
         assert!(keys().eq(keys()));
         let count = |kind: &str, requests: &[Bytes]| {

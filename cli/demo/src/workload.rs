@@ -74,7 +74,7 @@ impl Workload {
                 let catalogue = Generator::new(*seed, requests, seconds);
                 Ok(Source::Generated(Box::new(Season::new(catalogue, requests))))
             }
-            Workload::Trace { path } => Ok(Source::Trace(Lines::open(path, requests, seconds)?)),
+            Workload::Trace { path } => Ok(Source::Trace(Box::new(Lines::open(path, requests, seconds)?))),
         }
     }
 
@@ -85,10 +85,10 @@ impl Workload {
                 let catalogue = Generator::new(*seed, requests, seconds).endless();
                 Ok(Source::Generated(Box::new(Season::new(catalogue, requests))))
             }
-            Workload::Trace { path } => Ok(Source::Trace(Lines {
+            Workload::Trace { path } => Ok(Source::Trace(Box::new(Lines {
                 repeats: Some(path.clone()),
                 ..Lines::open(path, requests, seconds)?
-            })),
+            }))),
         }
     }
 }
@@ -98,7 +98,7 @@ pub enum Source {
     /// Generated requests.
     Generated(Box<Season<Generator>>),
     /// Requests read from a trace.
-    Trace(Lines),
+    Trace(Box<Lines>),
 }
 
 impl Source {

@@ -10,6 +10,7 @@ use predis_types::{PartitionCount, SLOTS};
 use serde::Serialize;
 
 use super::cache_size::CacheSize;
+use super::input::TraceArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -18,6 +19,9 @@ Examples:
 
   Compare two policies with the optimum on a 64 MB cache:
     predis replay trace.csv.zst --cache-size 64000000 --by bytes --policy lru,s3fifo,belady
+
+  Replay the access logs that `predis collect --rate 100%` has written:
+    predis replay access-logs --cache-size 10%
 
   Plot miss ratio curves:
     predis replay trace.csv --policy lru,learned --plot curves.svg";
@@ -32,12 +36,8 @@ Examples:
 #[derive(Args, Clone, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct ReplayArgs {
-    /// Trace file, or - for standard input.
-    ///
-    /// Accepts CSV with a header such as time,key,size (time in seconds, size in bytes), optionally with a column cost
-    /// (the milliseconds that a miss takes), and the published Twitter,
-    /// Meta kvcache and oracleGeneral formats. The file may be compressed with zstd or gzip.
-    pub(crate) trace: PathBuf,
+    #[command(flatten)]
+    pub(crate) trace: TraceArgs,
 
     /// Cache capacity: a number of objects or bytes (see --by), or a percentage of the trace's footprint (all of its
     /// distinct objects).

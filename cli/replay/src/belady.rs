@@ -10,7 +10,7 @@ use predis_shard::Cost;
 use predis_types::limits::MAX_BULK_BYTES;
 
 use crate::cache::Tally;
-use predis_trace::Request;
+use predis_trace::{Operation, Request};
 
 /// How far it is from each request to the next one with its key: the future, in four bytes a request.
 #[derive(Debug, Default)]
@@ -24,10 +24,10 @@ pub(crate) struct Future {
 const NEVER: u32 = u32::MAX;
 
 impl Future {
-    /// Notes the next request, for a key with this hash.
-    pub(crate) fn note(&mut self, hash: u64) {
+    /// Notes the next request, for a key with this hash. An object is of no use if it is replaced or deleted before it is read.
+    pub(crate) fn note(&mut self, hash: u64, operation: Operation) {
         let number = self.distances.len();
-        if let Some(last) = self.last.insert(hash, number) {
+        if let Some(last) = self.last.insert(hash, number).filter(|_| operation.reads()) {
             self.distances[last] = u32::try_from(number - last).unwrap_or(NEVER);
         }
         self.distances.push(NEVER);
@@ -51,13 +51,15 @@ pub(crate) struct Belady {
     used: u64,
     /// What each object costs, by the number of the request that asks for it next.
     held: BTreeMap<u64, u64>,
+    /// The number of the next request. The tally counts only reads.
+    number: u64,
     tally: Tally,
 }
 
 impl Belady {
     /// An empty cache with room for objects that cost `size` together.
     pub(crate) fn new(cost: Cost, size: u64) -> Belady {
-        Belady { cost, size, used: 0, held: BTreeMap::new(), tally: Tally::default() }
+        Belady { cost, size, used: 0, held: BTreeMap::new(), number: 0, tally: Tally::default() }
     }
 
     /// What became of the requests until now.
@@ -67,11 +69,17 @@ impl Belady {
 
     /// One request: finds its object or, like any policy's cache, stores it, and makes room for it before.
     pub(crate) fn request(&mut self, request: &Request, future: &Future) {
-        let number = self.tally.requests;
+        let number = self.number;
+        self.number += 1;
         let held = self.held.remove(&number);
-        self.tally.count(request, held.is_some());
+        if request.operation.reads() {
+            self.tally.count(request, held.is_some());
+        }
         if let Some(cost) = held {
             self.held.insert(future.next(number), cost);
+            return;
+        }
+        if !request.operation.stores() {
             return;
         }
         let length_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
@@ -100,10 +108,10 @@ mod tests {
 
     fn replay(keys: &[(u8, u64)], cost: Cost, size: u64) -> Tally {
         let (mut future, mut cache) = (Future::default(), Belady::new(cost, size));
-        keys.iter().for_each(|(key, _)| future.note(u64::from(*key)));
+        keys.iter().for_each(|(key, _)| future.note(u64::from(*key), Operation::Read));
         for (key, size_bytes) in keys {
             let key = Bytes::copy_from_slice(&[*key]);
-            cache.request(&Request { time_ms: 0, key, size_bytes: *size_bytes, cost_us: None }, &future);
+            cache.request(&Request::read(0, key, *size_bytes), &future);
         }
         cache.tally()
     }

@@ -21,12 +21,12 @@ use predis_shard::{Context, Cost, Evicted, KeyHasher, NoJournal, ReplyWriter, Sh
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::{PartitionCount, TenantId, key_slot};
 
-use predis_trace::Request;
+use predis_trace::{Operation, Request};
 
 /// Counters for the requests that a cache has served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// The number of requests.
+    /// The number of reads.
     pub requests: u64,
     /// The number of hits.
     pub hits: u64,
@@ -84,7 +84,10 @@ pub struct Cache {
     cost: Cost,
     get: &'static CommandSpec,
     set: &'static CommandSpec,
+    del: &'static CommandSpec,
     answer: BytesMut,
+    /// The number of requests of any kind so far.
+    tick: u64,
     tally: Tally,
     shadows: Option<Shadowed>,
 }
@@ -100,7 +103,7 @@ impl Cache {
     /// Creates an empty cache with the eviction policy `kind`. `size` is the capacity shared by all partitions, in the
     /// unit that `cost` measures.
     pub fn new(kind: PolicyKind, cost: Cost, size: u64, partitions: PartitionCount) -> Self {
-        let command = |name: &[u8]| find(name).expect("the command table has GET and SET");
+        let command = |name: &[u8]| find(name).expect("the command table has GET, SET and DEL");
         // The key of the hash is a constant, so that every run is the same.
         let hasher = KeyHasher::new([0, 0]);
         let shard = |partition| Shard::new(partition, hasher).with_cost(cost).with_declared_sizes();
@@ -112,7 +115,9 @@ impl Cache {
             cost,
             get: command(b"get"),
             set: command(b"set"),
+            del: command(b"del"),
             answer: BytesMut::new(),
+            tick: 0,
             tally: Tally::default(),
             shadows: None,
         }
@@ -160,7 +165,7 @@ impl Cache {
                 next.set_prior(Arc::new(model));
             }
             let before = std::mem::replace(&mut self.pool, next);
-            let cx = context(&self.pool, now_ms, self.tally.requests);
+            let cx = context(&self.pool, now_ms, self.tick);
             self.shards.iter_mut().for_each(|shard| shard.set_policy(&cx, &before));
             takeovers.push(self.tally.requests);
         }
@@ -181,26 +186,45 @@ impl Cache {
         self.tally
     }
 
-    /// Serves one request: reads the key and stores the object on a miss. The request's sequence number is the policy's
-    /// logical clock.
+    /// Serves one request. Its sequence number is the policy's logical clock.
     pub fn request(&mut self, request: &Request) {
         self.learn(request.time_ms);
-        let tick = self.tally.requests;
         let home = usize::from(self.partitions.partition_of(key_slot(&request.key)).0);
-        let cx = context(&self.pool, request.time_ms, tick);
-        self.answer.clear();
-        let args: [&[u8]; 2] = [b"GET", &request.key];
-        let hash = self.hasher.hash(&request.key);
-        answer(&mut self.shards[home], &cx, (self.get, hash), &args, &mut self.answer);
-        let is_hit = self.answer.first() == Some(&b'$');
-        self.tally.count(request, is_hit);
-        if !is_hit {
-            self.store(home, request, tick);
+        let mut is_hit = false;
+        if request.operation.reads() {
+            self.execute(home, request, self.get, &[b"GET", &request.key]);
+            is_hit = self.answer.first() == Some(&b'$');
+            self.tally.count(request, is_hit);
         }
+        if request.operation == Operation::Delete {
+            self.execute(home, request, self.del, &[b"DEL", &request.key]);
+        } else if request.operation.stores() && !is_hit {
+            self.store(home, request);
+        }
+        self.tick += 1;
+    }
+
+    /// Executes a command on the key of `request`, and keeps its reply.
+    fn execute(&mut self, home: usize, request: &Request, command: &'static CommandSpec, args: &[&[u8]]) {
+        self.answer.clear();
+        let cx = context(&self.pool, request.time_ms, self.tick);
+        let hash = self.hasher.hash(&request.key);
+        let out = &mut ReplyWriter {
+            protocol: Protocol::Resp3,
+            bytes: &mut self.answer,
+            long: &mut Vec::new(),
+            gaps: &mut Vec::new(),
+        };
+        self.shards[home].execute_into(
+            &cx,
+            &predis_shard::Request { command, args, hash, owned: &[] },
+            &mut NoJournal,
+            out,
+        );
     }
 
     /// Makes room for an object and stores it; one that never fits leaves the cache as it is.
-    fn store(&mut self, home: usize, request: &Request, tick: u64) {
+    fn store(&mut self, home: usize, request: &Request) {
         let key = &request.key;
         let length_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
         let cost = self.cost.of(key.len(), length_bytes, false);
@@ -208,7 +232,7 @@ impl Cache {
             self.tally.refused += 1;
             return;
         }
-        let cx = context(&self.pool, request.time_ms, tick);
+        let cx = context(&self.pool, request.time_ms, self.tick);
         while self.pool.over_with(cost)
             && let Some((partition, class)) = self.pool.victim()
         {
@@ -220,35 +244,16 @@ impl Cache {
             self.tally.refused += 1;
             return;
         }
-        let length = request.size_bytes.to_le_bytes();
-        let args: [&[u8]; 3] = [b"SET", key, &length];
-        let hash = self.hasher.hash(key);
-        answer(&mut self.shards[home], &cx, (self.set, hash), &args, &mut self.answer);
+        self.execute(home, request, self.set, &[b"SET", key, &request.size_bytes.to_le_bytes()]);
         // No time passes between the miss and the write, so the cost is stated instead of measured.
         if let Some(cost_us) = request.cost_us {
+            let cx = context(&self.pool, request.time_ms, self.tick);
             self.shards[home].set_miss_cost(&cx, key, MissCost::from_micros(cost_us));
         }
     }
 }
 
-/// Has a command carried out on a key with this hash.
-fn answer(
-    shard: &mut Shard,
-    cx: &Context<'_>,
-    (command, hash): (&'static CommandSpec, u64),
-    args: &[&[u8]],
-    answer: &mut BytesMut,
-) {
-    let out = &mut ReplyWriter {
-        protocol: Protocol::Resp3,
-        bytes: answer,
-        long: &mut Vec::new(),
-        gaps: &mut Vec::new(),
-    };
-    shard.execute_into(cx, &predis_shard::Request { command, args, hash, owned: &[] }, &mut NoJournal, out);
-}
-
-/// The circumstances of a call. Chance plays no part in GET and SET.
+/// The circumstances of a call. Chance plays no part in these commands.
 fn context(pool: &Pool, now_ms: u64, tick: u64) -> Context<'_> {
     Context {
         tenant: TenantId(0),
@@ -268,10 +273,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::belady::{Belady, Future};
     use bytes::Bytes;
 
     fn request(key: &str, size_bytes: u64) -> Request {
-        Request { time_ms: 0, key: Bytes::copy_from_slice(key.as_bytes()), size_bytes, cost_us: None }
+        Request::read(0, Bytes::copy_from_slice(key.as_bytes()), size_bytes)
     }
 
     fn replay(kind: PolicyKind, cost: Cost, size: u64, partitions: u16, requests: &[Request]) -> Tally {
@@ -279,6 +285,20 @@ mod tests {
         let mut cache = Cache::new(kind, cost, size, partitions);
         requests.iter().for_each(|request| cache.request(request));
         cache.tally()
+    }
+
+    #[test]
+    fn only_reads_count_but_writes_and_deletions_change_the_cache() {
+        use Operation::*;
+        let operations = [Lookup, Lookup, Write, Lookup, Read, Delete, Read, Write, Read];
+        let requests = operations.map(|operation| Request { operation, ..request("key", 10) });
+        let mut future = Future::default();
+        operations.iter().for_each(|operation| future.note(0, *operation));
+        let mut belady = Belady::new(Cost::Object, 4);
+        requests.iter().for_each(|request| belady.request(request, &future));
+        for tally in [replay(PolicyKind::Lru, Cost::Object, 4, 1, &requests), belady.tally()] {
+            assert_eq!((tally.requests, tally.hits), (6, 3));
+        }
     }
 
     /// `a b c a d a b c` with sizes 10, 20, 30, 40.

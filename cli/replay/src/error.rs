@@ -10,6 +10,9 @@ pub(crate) enum ReplayError {
     /// The trace cannot be read.
     #[error(transparent)]
     Trace(#[from] TraceError),
+    /// A directory has no access log.
+    #[error("the directory {0} has no access logs of `predis collect`: name the trace files themselves")]
+    NoAccessLogs(String),
     /// What was asked for, named first, needs more than one pass over the trace.
     #[error("{0} reads the trace more than once, which is not possible with standard input: pass a file")]
     StandardInputOnce(&'static str),
@@ -40,6 +43,7 @@ impl From<ReplayError> for Failure {
     fn from(error: ReplayError) -> Failure {
         match error {
             ReplayError::StandardInputOnce(_)
+            | ReplayError::NoAccessLogs(_)
             | ReplayError::NothingFits { .. }
             | ReplayError::NobodyLearns => Failure::usage(error),
             ReplayError::Trace(error) => Failure::failed(error),

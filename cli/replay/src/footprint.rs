@@ -33,6 +33,9 @@ impl Footprint {
 
     /// Adds a request. An object whose size changes counts with its most recent size.
     pub fn count(&mut self, request: &Request) {
+        if !request.operation.stores() {
+            return;
+        }
         let size_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
         let cost = self.cost.of(request.key.len(), size_bytes, false);
         let known = self.costs.entry(key_hash(request)).or_default();
@@ -59,7 +62,7 @@ mod tests {
             let mut footprint = Footprint::new(cost);
             for (key, size_bytes) in sizes {
                 let key = Bytes::from_static(key.as_bytes());
-                footprint.count(&Request { time_ms: 0, key, size_bytes: *size_bytes, cost_us: None });
+                footprint.count(&Request::read(0, key, *size_bytes));
             }
             footprint.total()
         };

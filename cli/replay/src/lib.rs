@@ -19,6 +19,7 @@ mod cache_size;
 mod curve;
 mod error;
 pub mod footprint;
+mod input;
 mod plot;
 mod report;
 mod retraining;
@@ -47,7 +48,7 @@ use timeline::Timeline;
 use crate::cache::{Cache, Tally};
 use predis_cli_common::failure::Failure;
 use predis_cli_common::model_file;
-use predis_trace::{Request, Trace};
+use predis_trace::Request;
 pub use train::{TrainArgs, train};
 
 /// Runs `predis replay`: replays the trace, prints the report to standard output, and writes any requested plots.
@@ -108,7 +109,7 @@ fn replay(args: &ReplayArgs, size: CacheSize, survey: &Survey) -> Result<Report,
         plot::over_time(path, args, &curves)?;
     }
     Ok(Report {
-        trace: args.trace.display().to_string(),
+        trace: args.trace.name(),
         requests,
         cache_size,
         policies: runs.iter().map(Run::report).collect(),
@@ -193,25 +194,13 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Reads the trace from its beginning to its end; how many requests it has, which is at least one.
+/// Reads the whole trace with a progress bar, and returns the number of its reads.
 fn for_each_batch(
     args: &ReplayArgs,
     doing: impl Into<Cow<'static, str>>,
-    mut work: impl FnMut(&[Request]),
+    work: impl FnMut(&[Request]),
 ) -> Result<u64, ReplayError> {
-    let bar = progress(args, doing);
-    let mut trace = Trace::open(&args.trace, &bar)?;
-    let (mut batch, mut requests) = (Vec::new(), 0);
-    loop {
-        trace.next_batch(&mut batch)?;
-        if batch.is_empty() {
-            break;
-        }
-        requests += batch.len() as u64;
-        work(&batch);
-    }
-    bar.finish_and_clear();
-    if requests == 0 { Err(trace.empty().into()) } else { Ok(requests) }
+    args.trace.for_each_batch(&progress(args, doing), work)
 }
 
 /// A bar on standard error, which shows nothing when that is no terminal, nor when a program reads the result.

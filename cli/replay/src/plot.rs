@@ -83,7 +83,7 @@ where
     let highest = points(curves).map(|point| point.1).fold(0.0, f64::max);
     // To the next tenth, so that the highest curve does not touch the frame.
     let top = ((highest * 10.0).floor() + 1.0) / 10.0;
-    let trace = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy();
+    let trace = args.trace.short_name();
     let mut chart = ChartBuilder::on(&left)
         .caption(format!("{} of {trace}", words.title), ("sans-serif", 20))
         .margin(16)

@@ -76,7 +76,7 @@ pub(crate) fn run(args: &ReplayArgs, cache_size: u64) -> Result<(), Failure> {
         }
     })?;
     let report = Report {
-        trace: args.trace.display().to_string(),
+        trace: args.trace.name(),
         requests,
         cache_size,
         by: args.by,
@@ -154,12 +154,7 @@ mod tests {
         let mut trainer = Trainer::default();
         let mut send = |keys: &mut dyn Iterator<Item = u64>| {
             for key in keys {
-                cluster.request(&Request {
-                    time_ms: 0,
-                    key: key.to_string().into(),
-                    size_bytes: 1,
-                    cost_us: None,
-                });
+                cluster.request(&Request::read(0, key.to_string().into(), 1));
                 trainer.after_request(&mut cluster.0);
             }
             trainer.retrainings.clone()
@@ -185,7 +180,7 @@ mod tests {
         for _ in 0..250_000 {
             let key = (0..3).fold(20_000, |bound, _| 1 + rng.below(bound));
             let cost_us = Some(if key % 20 == 0 { 2_000_000 } else { 5_000 });
-            let request = Request { time_ms: 0, key: key.to_string().into(), size_bytes: 1, cost_us };
+            let request = Request { cost_us, ..Request::read(0, key.to_string().into(), 1) };
             plain.request(&request);
             retrained.request(&request);
             trainer.after_request(&mut retrained.0);

@@ -7,7 +7,6 @@ use super::error::ReplayError;
 use super::for_each_batch;
 use crate::footprint::{Footprint, key_hash};
 use predis_policy::Model;
-use predis_trace::is_standard_input;
 use std::sync::Arc;
 
 /// What was found; nothing where nobody wants to know.
@@ -33,7 +32,7 @@ pub(super) fn survey(args: &ReplayArgs) -> Result<Survey, ReplayError> {
     } else {
         return Ok(Survey::default());
     };
-    if is_standard_input(&args.trace) {
+    if args.trace.has_standard_input() {
         return Err(ReplayError::StandardInputOnce(reason));
     }
     let (mut footprint, mut future) = (Footprint::new(args.by.cost()), Future::default());
@@ -41,7 +40,7 @@ pub(super) fn survey(args: &ReplayArgs) -> Result<Survey, ReplayError> {
         for request in batch {
             footprint.count(request);
             if knows_future {
-                future.note(key_hash(request));
+                future.note(key_hash(request), request.operation);
             }
         }
     })?;

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::args::{Contender, ReplayArgs, SizeUnit};
 use super::cache_size::CacheSize;
 use super::error::ReplayError;
+use super::input::TraceArgs;
 use super::survey::survey;
 use super::{absolute, for_each_batch};
 use crate::cache::Cache;
@@ -35,8 +36,8 @@ Examples:
 #[derive(Args, Clone, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct TrainArgs {
-    /// Trace file, in any format that `predis replay` accepts.
-    trace: PathBuf,
+    #[command(flatten)]
+    trace: TraceArgs,
     /// File to write the model to.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -81,7 +82,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     let requests = for_each_batch(&replay, "training", |batch| {
         batch.iter().for_each(|request| cache.request(request));
     })?;
-    let name = args.trace.file_name().unwrap_or(args.trace.as_os_str()).to_string_lossy().into_owned();
+    let name = args.trace.short_name();
     let TrainingStats { model, intervals, .. } = cache.training_stats();
     let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
     // Without a date the same trace gives the same bytes.

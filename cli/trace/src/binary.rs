@@ -74,7 +74,7 @@ impl PackedRequests {
             // The key is as it would be in a text, so that the same requests have the same keys.
             write!(self.keys, "{}", u64::from_le_bytes(part(&request, 4))).map_err(io::Error::other)?;
             let time_ms = 1000 * u64::from(u32::from_le_bytes(part(&request, 0)));
-            batch.push(Request { time_ms, key: self.keys.split().freeze(), size_bytes, cost_us: None });
+            batch.push(Request::read(time_ms, self.keys.split().freeze(), size_bytes));
         }
         Ok(())
     }

@@ -15,21 +15,17 @@ const KEYS: &str =
 const SIZES: &str =
     "size valuesize valsize objectsize objsize itemsize bytes length valuelength sizebytes sizeinbytes";
 /// The names of the column that has the cost of a miss. Without a unit, it is in milliseconds.
-const COSTS: &str = "cost misscost origintime";
+const COSTS: &str = "cost costs misscost misscosts origintime origintimes";
 /// What the column may be called that tells reads from writes.
 const OPERATIONS: &str = "op operation optype opname command cmd";
 /// What the column is called that says how often a request was made in a row.
 const REPEATS: &str = "opcount";
-/// What may follow the name of a time, and the power of ten that makes milliseconds of it.
-const UNITS: [(&str, i64); 8] = [
-    ("milliseconds", 0),
-    ("ms", 0),
-    ("microseconds", -3),
-    ("us", -3),
-    ("nanoseconds", -6),
-    ("ns", -6),
-    ("seconds", SECONDS),
-    ("s", SECONDS),
+/// The units that may follow the name of a time or of a cost, and the power of ten that makes milliseconds of each.
+const UNITS: [(&str, i64); 4] = [
+    ("s sec secs second seconds", SECONDS),
+    ("ms msec msecs milli millis millisecond milliseconds", 0),
+    ("us \u{b5}s \u{3bc}s usec usecs micro micros microsecond microseconds", -3),
+    ("ns nsec nsecs nano nanos nanosecond nanoseconds", -6),
 ];
 
 /// Where in a row the parts of a request are, counted from 0.
@@ -49,8 +45,29 @@ pub(super) struct Columns {
     pub(super) operation: Option<usize>,
     /// How often.
     pub(super) repeats: Option<usize>,
+    /// The columns of an access log, if the trace is one.
+    pub(super) log: Option<LogColumns>,
     /// Whether fields are never quoted, and surplus ones are parts of the key.
     pub(super) is_raw: bool,
+}
+
+/// The positions of the fields that every row of an access log has, besides its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LogColumns {
+    /// The time, and the power of ten that makes milliseconds of it.
+    pub(super) time: (usize, i64),
+    pub(super) size: usize,
+    pub(super) command: usize,
+    pub(super) hit: usize,
+    pub(super) tenant: usize,
+}
+
+impl LogColumns {
+    fn of(names: &[&str], time: Option<(usize, i64)>) -> Option<LogColumns> {
+        let [size, command, hit, tenant] =
+            ["size", "command", "hit", "tenant"].map(|wanted| names.iter().position(|name| *name == wanted));
+        Some(LogColumns { time: time?, size: size?, command: command?, hit: hit?, tenant: tenant? })
+    }
 }
 
 impl Columns {
@@ -67,7 +84,8 @@ impl Columns {
         let time = only(&times, TIMES)?.map(|at| (at, units[at]));
         let (size, operation, repeats) =
             (only(&names, SIZES)?, only(&names, OPERATIONS)?, only(&names, REPEATS)?);
-        let (costs, units): (Vec<&str>, Vec<i64>) = names.iter().map(|name| cost_without_unit(name)).unzip();
+        let (costs, units): (Vec<&str>, Vec<i64>) =
+            names.iter().zip(fields).map(|(name, field)| cost_without_unit(name, field)).unzip();
         let cost = only(&costs, COSTS)?.map(|at| (at, units[at]));
         let known = [Some(key), time.map(|(at, _)| at), cost.map(|(at, _)| at), operation, repeats];
         let is_unknown = |at: usize| !names[at].is_empty() && !known.contains(&Some(at));
@@ -76,7 +94,8 @@ impl Columns {
         }
         // A separator at the end of each row makes a column without a name.
         let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-        Ok(Some(Columns { width, key, time, size, cost, operation, repeats, is_raw: false }))
+        let log = LogColumns::of(&names, time);
+        Ok(Some(Columns { width, key, time, size, cost, operation, repeats, log, is_raw: false }))
     }
 
     /// The columns of Twitter's traces (<https://github.com/twitter/cache-trace>), if this is a line of one: they have
@@ -94,6 +113,7 @@ impl Columns {
             cost: None,
             operation: Some(5),
             repeats: None,
+            log: None,
             is_raw: true,
         })
     }
@@ -128,19 +148,32 @@ pub(super) fn is_time(name: &str) -> bool {
     TIMES.split(' ').any(|time| time == name)
 }
 
-/// `time` and its unit for `timems`. Times without a unit are in seconds.
+/// Splits a simplified name into one of the `known` names and the power of ten of its unit, as `timems` and `timeinms` can be.
+fn split_unit<'n>(name: &'n str, known: &str) -> Option<(&'n str, i64)> {
+    let units = UNITS.iter().flat_map(|(units, tens)| units.split(' ').map(move |unit| (unit, *tens)));
+    let mut splits = units.filter_map(|(unit, tens)| Some((name.strip_suffix(unit)?, tens)));
+    splits.find_map(|(name, tens)| {
+        let name = name.strip_suffix("in").unwrap_or(name);
+        known.split(' ').any(|known| known == name).then_some((name, tens))
+    })
+}
+
+/// Returns `time` and its unit for `timems`. Times without a unit are in seconds.
 pub(super) fn without_unit(name: &str) -> (&str, i64) {
-    let mut stripped = UNITS.iter().filter_map(|(unit, tens)| Some((name.strip_suffix(*unit)?, *tens)));
-    stripped.find(|(name, _)| is_time(name)).unwrap_or((name, SECONDS))
+    split_unit(name, TIMES).unwrap_or((name, SECONDS))
 }
 
 /// Splits a name such as `costus` into `cost` and the power of ten that makes microseconds of its unit.
-fn cost_without_unit(name: &str) -> (&str, i64) {
-    // That is a plural, not seconds.
-    let name = if name == "costs" { "cost" } else { name };
-    let mut stripped = UNITS.iter().filter_map(|(unit, tens)| Some((name.strip_suffix(*unit)?, *tens)));
+///
+/// `cost_s` and the plural `costs` have the same simplified name, so the header's `field` decides between them.
+fn cost_without_unit<'n>(name: &'n str, field: &[u8]) -> (&'n str, i64) {
+    let is_plural =
+        name.strip_suffix('s').is_some_and(|singular| COSTS.split(' ').any(|cost| cost == singular))
+            && field.windows(2).rfind(|pair| pair[1].eq_ignore_ascii_case(&b's')).is_some_and(|pair| {
+                pair[0].is_ascii_alphabetic() && pair[0].is_ascii_uppercase() == pair[1].is_ascii_uppercase()
+            });
     let (name, tens) =
-        stripped.find(|(name, _)| COSTS.split(' ').any(|cost| cost == *name)).unwrap_or((name, 0));
+        split_unit(name, COSTS).map_or((name, 0), |(name, tens)| (name, if is_plural { 0 } else { tens }));
     (name, tens + 3)
 }
 
@@ -187,21 +220,70 @@ mod tests {
         assert_eq!((new.operation, new.repeats, new.width), (Some(3), Some(4), 10));
     }
 
+    /// Returns the ways to write a name with each unit, and the power of ten that makes milliseconds of that.
+    fn with_units(name: &str) -> Vec<(String, i64)> {
+        let units = [
+            ("s", 3),
+            ("sec", 3),
+            ("seconds", 3),
+            ("ms", 0),
+            ("millis", 0),
+            ("us", -3),
+            ("\u{b5}s", -3),
+            ("ns", -6),
+        ];
+        let spell = |(unit, tens): (&str, i64)| {
+            let forms = [
+                format!("{name}_{unit}"),
+                format!("{name} ({unit})"),
+                format!("\"{name} [{unit}]\""),
+                format!("{name} in {unit}"),
+            ];
+            forms.into_iter().flat_map(move |form| [(form.to_ascii_uppercase(), tens), (form, tens)])
+        };
+        units.into_iter().flat_map(spell).collect()
+    }
+
     #[test]
-    fn a_time_may_have_a_unit() {
-        for (name, tens) in
-            [("time", 3), ("ts", 3), ("Time (s)", 3), ("time_ms", 0), ("ts us", -3), ("timestamp_ns", -6)]
-        {
-            assert_eq!(of_header(&format!("{name},key")).unwrap().unwrap().time, Some((0, tens)), "{name}");
+    fn a_time_is_in_seconds_unless_it_has_a_unit() {
+        for name in ["time", "timestamp", "ts", "op_time"] {
+            for (name, tens) in with_units(name).into_iter().chain([(name.to_owned(), 3)]) {
+                assert_eq!(
+                    of_header(&format!("{name},key")).unwrap().unwrap().time,
+                    Some((0, tens)),
+                    "{name}"
+                );
+            }
         }
     }
 
     #[test]
     fn a_cost_is_in_milliseconds_unless_it_has_a_unit() {
-        for (name, tens) in
-            [("cost", 3), ("Cost (ms)", 3), ("miss_cost_us", 0), ("origin time s", 6), ("costs", 3)]
-        {
-            assert_eq!(of_header(&format!("key,{name}")).unwrap().unwrap().cost, Some((1, tens)), "{name}");
+        for name in ["cost", "miss_cost", "origin_time", "costs", "Miss Costs", "ORIGIN_TIMES"] {
+            for (name, tens) in with_units(name).into_iter().chain([(name.to_owned(), 0)]) {
+                assert_eq!(
+                    of_header(&format!("key,{name}")).unwrap().unwrap().cost,
+                    Some((1, tens + 3)),
+                    "{name}"
+                );
+            }
+        }
+        assert_eq!(of_header("key,costS").unwrap().unwrap().cost, Some((1, 6)));
+    }
+
+    #[test]
+    fn every_name_in_the_manual_is_known() {
+        for key in ["key", "id", "object_id", "obj_id", "url"] {
+            for size in ["size", "value_size", "obj_size", "bytes"] {
+                for operation in ["op", "operation", "command"] {
+                    let columns =
+                        of_header(&format!("key_size,{key},{size},{operation},op_count")).unwrap().unwrap();
+                    assert_eq!(
+                        (columns.key, columns.size, columns.operation, columns.repeats),
+                        (1, Some(2), Some(3), Some(4))
+                    );
+                }
+            }
         }
     }
 

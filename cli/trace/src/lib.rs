@@ -1,6 +1,6 @@
 //! Reads cache traces as batches of [`Request`]s, for `predis replay`, `predis train` and `predis demo`.
 //!
-//! Supported formats are delimited text with a header row (CSV and its variants), Twitter's and Meta's kvcache traces,
+//! Supported formats are delimited text with a header row (CSV and its variants), access logs, Twitter's and Meta's kvcache traces,
 //! and libCacheSim's binary `oracleGeneral` format. Any of them may be compressed with zstd or gzip. The format is
 //! detected from the content, never from the file name.
 //!
@@ -9,6 +9,8 @@
 //!                                  +--> [UTF-16] --> lines --> records --> rows --+
 //! ```
 //!
+//! The rows of an access log are commands, which `commands.rs` turns into requests.
+//!
 //! Call [`Trace::open`], then [`Trace::next_batch`] until the batch is empty. This crate only parses; it does not
 //! depend on any cache or eviction policy.
 //!
@@ -16,6 +18,7 @@
 
 mod binary;
 mod columns;
+mod commands;
 mod dates;
 mod error;
 mod layout;
@@ -27,14 +30,16 @@ mod rows;
 pub mod series;
 mod utf16;
 
-use std::fs::File;
+use std::collections::VecDeque;
+use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use indicatif::ProgressBar;
 
 use binary::PackedRequests;
+use commands::Commands;
 use error::Fault;
 pub use error::{BadLine, TraceError};
 use layout::Layout;
@@ -48,6 +53,31 @@ const BATCH: usize = 4096;
 /// How much memory keys are given at a time.
 const KEYS_BYTES: usize = 64 * 1024;
 
+/// What a request does. Only an access log has other requests than reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Reads the key, and stores its object after a miss.
+    Read,
+    /// Reads the key, and stores nothing.
+    Lookup,
+    /// Stores the object without reading it.
+    Write,
+    /// Deletes the key.
+    Delete,
+}
+
+impl Operation {
+    /// Returns true if it is a hit or a miss.
+    pub fn reads(self) -> bool {
+        matches!(self, Operation::Read | Operation::Lookup)
+    }
+
+    /// Returns true if a cache that lacks the key has it afterwards.
+    pub fn stores(self) -> bool {
+        matches!(self, Operation::Read | Operation::Write)
+    }
+}
+
 /// One request of a trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
@@ -57,14 +87,35 @@ pub struct Request {
     pub key: Bytes,
     /// The size of the object in bytes.
     pub size_bytes: u64,
-    /// The time that the origin takes if the request misses, in microseconds, if the trace has a cost column.
+    /// The time that the origin takes if the request misses, in microseconds, if the trace has costs.
     pub cost_us: Option<u64>,
+    /// What it does.
+    pub operation: Operation,
 }
+
+impl Request {
+    /// Creates a read without a cost.
+    pub fn read(time_ms: u64, key: Bytes, size_bytes: u64) -> Request {
+        Request { time_ms, key, size_bytes, cost_us: None, operation: Operation::Read }
+    }
+}
+
+/// The bytes of a file.
+pub type Reader = Box<dyn Read + Send>;
+
+/// Converts the bytes of each file before its format is detected. It may decrypt them.
+pub type Decoder = Box<dyn FnMut(Reader) -> io::Result<Reader> + Send>;
 
 /// An open trace, read once from its first request to its last.
 pub struct Trace {
+    /// The name of the file that is being read, and its requests.
     name: String,
     source: Source,
+    later_files: VecDeque<PathBuf>,
+    decoder: Decoder,
+    bar: ProgressBar,
+    /// A miss may be in one access log, and its write in the next.
+    commands: Commands,
 }
 
 /// Where the requests come from.
@@ -85,41 +136,74 @@ impl Trace {
     /// # Errors
     /// Fails if the input cannot be read, is blank, or has no valid header.
     pub fn open(path: &Path, bar: &ProgressBar) -> Result<Trace, TraceError> {
-        let name = path.display().to_string();
-        if is_standard_input(path) {
-            return Trace::read(name, bar.wrap_read(io::stdin()));
-        }
-        let length = |file: &File| file.metadata().map(|metadata| metadata.len());
-        let opened = File::open(path).and_then(|file| Ok((length(&file)?, file)));
-        match opened {
-            Ok((length_bytes, file)) => {
-                bar.set_length(length_bytes);
-                Trace::read(name, bar.wrap_read(file))
-            }
-            Err(error) => Err(TraceError::Unreadable(name, error)),
-        }
+        Trace::open_all(path, &[], Box::new(Ok), bar)
     }
 
-    /// Opens a trace from a reader of plain or compressed bytes. `name` identifies the trace in errors.
-    pub(crate) fn read(name: String, input: impl Read + Send + 'static) -> Result<Trace, TraceError> {
-        match Source::of(input) {
-            Ok(Some(source)) => Ok(Trace { name, source }),
-            Ok(None) => Err(TraceError::Empty(name)),
-            Err(fault) => Err(fault.of(&name)),
+    /// Like [`Trace::open`], for a trace that continues in `later_files`.
+    ///
+    /// # Errors
+    /// See [`Trace::open`].
+    pub fn open_all(
+        first: &Path,
+        later_files: &[PathBuf],
+        mut decoder: Decoder,
+        bar: &ProgressBar,
+    ) -> Result<Trace, TraceError> {
+        if !is_standard_input(first) {
+            let size_bytes = |path: &Path| fs::metadata(path).map_or(0, |metadata| metadata.len());
+            bar.set_length(size_bytes(first) + later_files.iter().map(|path| size_bytes(path)).sum::<u64>());
         }
+        Ok(Trace {
+            name: first.display().to_string(),
+            source: Source::open(first, &mut decoder, bar)?,
+            later_files: later_files.iter().cloned().collect(),
+            decoder,
+            bar: bar.clone(),
+            commands: Commands::default(),
+        })
     }
 
-    /// Replaces the contents of `batch` with the next requests. An empty batch marks the end of the trace.
+    /// Replaces the contents of `batch` with the next reads that store their objects. An empty batch marks the end of the trace.
     ///
     /// # Errors
     /// Fails on an I/O error or an invalid line.
     pub fn next_batch(&mut self, batch: &mut Vec<Request>) -> Result<(), TraceError> {
+        loop {
+            self.next_operations(batch)?;
+            let is_at_end = batch.is_empty();
+            batch.retain(|request| request.operation == Operation::Read);
+            if is_at_end || !batch.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Like [`Trace::next_batch`], but with the requests of every [`Operation`].
+    ///
+    /// # Errors
+    /// Fails on an I/O error or an invalid line.
+    pub fn next_operations(&mut self, batch: &mut Vec<Request>) -> Result<(), TraceError> {
         batch.clear();
-        let filled = match &mut self.source {
-            Source::Text(rows) => rows.fill(batch),
-            Source::Binary(requests) => requests.fill(batch).map_err(Fault::from),
-        };
-        filled.map_err(|fault| fault.of(&self.name))
+        loop {
+            let filled = match &mut self.source {
+                Source::Text(rows) => rows.fill(batch, &mut self.commands),
+                Source::Binary(requests) => requests.fill(batch).map_err(Fault::from),
+            };
+            filled.map_err(|fault| fault.of(&self.name))?;
+            if !batch.is_empty() {
+                return Ok(());
+            }
+            let Some(path) = self.later_files.pop_front() else { break };
+            self.source = Source::open(&path, &mut self.decoder, &self.bar)?;
+            self.name = path.display().to_string();
+        }
+        batch.extend(std::iter::from_fn(|| self.commands.take(true)).take(BATCH));
+        Ok(())
+    }
+
+    /// Returns true if the trace is an access log that seems to lack most commands. A replay then says little about the cache.
+    pub fn looks_sampled(&self) -> bool {
+        self.commands.looks_sampled()
     }
 
     /// Returns the error to report when the trace ended without yielding a request.
@@ -135,6 +219,17 @@ impl Trace {
 }
 
 impl Source {
+    fn open(path: &Path, decoder: &mut Decoder, bar: &ProgressBar) -> Result<Source, TraceError> {
+        let name = path.display().to_string();
+        let reader = if is_standard_input(path) {
+            Ok(Box::new(bar.wrap_read(io::stdin())) as Reader)
+        } else {
+            File::open(path).map(|file| Box::new(bar.wrap_read(file)) as Reader)
+        };
+        let source = reader.and_then(decoder).map_err(Fault::from).and_then(Source::of);
+        source.map_err(|fault| fault.of(&name))?.ok_or(TraceError::Empty(name))
+    }
+
     /// Finds out what the bytes are; nothing if they are blank.
     fn of(input: impl Read + Send + 'static) -> Result<Option<Source>, Fault> {
         let mut input = Input::new(input)?;

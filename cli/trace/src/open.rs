@@ -18,6 +18,11 @@ const OTHERS: &[(usize, &[u8], &str)] = &[
     (0, b"PK\x03\x04", "the file is a ZIP archive or a spreadsheet: extract it, or save its table as CSV"),
     (0, b"BZh", "bzip2 compression is not supported: decompress the file first"),
     (0, b"\xfd7zXZ\0", "xz compression is not supported: decompress the file first"),
+    (
+        0,
+        b"PREDISA1",
+        "the file is an encrypted access log, which only `predis replay` and `predis train` read",
+    ),
     (257, b"ustar", "the file is a tar archive: extract it first"),
 ];
 

@@ -1,8 +1,10 @@
 //! Converts the records of a text trace into requests, validating each field.
 
 use bytes::BytesMut;
+use predis_resp::command_named;
 
-use super::columns::Columns;
+use super::columns::{Columns, LogColumns};
+use super::commands::{Action, Commands};
 use super::error::{BadLine, Fault};
 use super::layout::Layout;
 use super::open::Input;
@@ -48,9 +50,13 @@ impl Rows {
         })
     }
 
-    /// Adds requests until the batch is full or the trace is over.
-    pub(super) fn fill(&mut self, batch: &mut Vec<Request>) -> Result<(), Fault> {
+    /// Adds requests until the batch is full or the trace is over. The rows of an access log pass through `commands`.
+    pub(super) fn fill(&mut self, batch: &mut Vec<Request>, commands: &mut Commands) -> Result<(), Fault> {
         while batch.len() < BATCH {
+            if let Some(request) = commands.take(false) {
+                batch.push(request);
+                continue;
+            }
             if let Some((request, times)) = &mut self.again {
                 batch.push(request.clone());
                 *times -= 1;
@@ -62,7 +68,11 @@ impl Rows {
             if !self.records.advance()? {
                 break;
             }
-            match self.request() {
+            let request = match self.columns.log {
+                Some(log) => self.add_command(log, commands).map(|()| None),
+                None => self.request(),
+            };
+            match request {
                 Ok(Some(request)) => batch.push(request),
                 Ok(None) => self.has_others = true,
                 // Spreadsheets leave blank rows behind, and traces that were joined have several headers.
@@ -70,6 +80,33 @@ impl Rows {
                 Err(wrong) => return Err(Fault::BadLine(self.records.line_number(), wrong)),
             }
         }
+        Ok(())
+    }
+
+    /// Adds the command in the row of an access log that was read last.
+    fn add_command(&mut self, log: LogColumns, commands: &mut Commands) -> Result<(), BadLine> {
+        self.surplus()?;
+        let field = |at: usize| self.records.span(at, at);
+        let name = field(log.command);
+        // A subcommand counts as its container, which has no action.
+        let container = name.split(|byte| *byte == b'|').next().unwrap_or(name);
+        let spec = command_named(container)
+            .ok_or_else(|| BadLine::new("command", name, "must be the name of a command"))?;
+        let is_hit = match field(log.hit) {
+            b"" => None,
+            hit => {
+                let number = numbers::size(hit, self.has_commas).filter(|number| *number <= 1);
+                Some(number.ok_or_else(|| BadLine::new("hit", hit, "must be 0, 1 or empty"))? == 1)
+            }
+        };
+        let (time, tens) = (field(log.time.0), log.time.1);
+        let at_us = numbers::decimal(time, tens + 3, self.has_commas);
+        let at_us = at_us
+            .map_or_else(|| time_ms(time, tens, self.has_commas).map(|ms| ms.saturating_mul(1_000)), Ok)?;
+        let size_bytes = size_bytes(field(log.size), self.has_commas)?;
+        // Equal keys of different tenants have the same hash.
+        let key = [field(log.tenant), b":", valid_key(field(self.columns.key))?].concat();
+        Action::of(spec, is_hit, size_bytes).for_each(|action| commands.add(at_us, &key, action));
         Ok(())
     }
 
@@ -90,15 +127,7 @@ impl Rows {
             Some((at, tens)) => time_ms(field(at), tens, self.has_commas)?,
             None => self.requests * 1000,
         };
-        let key = row.span(columns.key, columns.key + surplus);
-        if key.is_empty() {
-            return Err(BadLine::new("key", key, "must not be empty"));
-        }
-        if numbers::is_rounded(key) {
-            let rule = "must have all its digits: a spreadsheet appears to have rounded it, which \
-                merges distinct keys";
-            return Err(BadLine::new("key", key, rule));
-        }
+        let key = valid_key(row.span(columns.key, columns.key + surplus))?;
         let size_bytes = match columns.size {
             Some(at) => size_bytes(field(at), self.has_commas)?,
             None => 1,
@@ -111,7 +140,7 @@ impl Rows {
         let cost_us =
             columns.cost.map(|(at, tens)| cost_us(field(at), tens, self.has_commas)).transpose()?.flatten();
         self.keys.extend_from_slice(key);
-        let request = Request { time_ms, key: self.keys.split().freeze(), size_bytes, cost_us };
+        let request = Request { cost_us, ..Request::read(time_ms, self.keys.split().freeze(), size_bytes) };
         self.requests += times;
         if times > 1 {
             self.again = Some((request.clone(), times - 1));
@@ -144,6 +173,18 @@ impl Rows {
         }
         Err(BadLine::new("line", self.records.text(), rule))
     }
+}
+
+fn valid_key(key: &[u8]) -> Result<&[u8], BadLine> {
+    if key.is_empty() {
+        return Err(BadLine::new("key", key, "must not be empty"));
+    }
+    if numbers::is_rounded(key) {
+        let rule =
+            "must have all its digits: a spreadsheet appears to have rounded it, which merges distinct keys";
+        return Err(BadLine::new("key", key, rule));
+    }
+    Ok(key)
 }
 
 fn reads(operation: &[u8]) -> Result<bool, BadLine> {

@@ -12,8 +12,10 @@
 //! protected    whether a cache keeps sessions and locks as well as LRU
 //! costs        the miss costs of the sampled keys, and whether they differ
 //! drift        whether the traffic has changed
+//! access_log   how the files with sampled commands are named and encrypted
 //! ```
 
+pub mod access_log;
 pub mod baselines;
 pub mod comparison;
 mod costs;

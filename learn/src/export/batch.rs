@@ -1,18 +1,11 @@
-//! Encodes one access log.
-//!
-//! ```text
-//!   | "PREDISA1" | nonce 12 | AES-256-GCM of gzip of CSV, with the first 8 bytes as associated data | tag 16 |
-//! ```
-//! The CSV has only numbers and command names, and no text from users.
+//! Encodes one access log. Its CSV has only numbers and command names, and no text from users.
 
 use std::io::{self, BufWriter, Write};
 
 use flate2::{Compression, write::GzEncoder};
+use predis_model::access_log;
 use predis_proto::admin::AccessEvent;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
-
-const MAGIC: &[u8; 8] = b"PREDISA1";
 
 const HEADER: &str = "time,key,size,command,hit,latency_ns,tenant,node,arm";
 
@@ -48,12 +41,10 @@ impl Batch {
 
     /// Returns the contents of the file.
     pub(super) fn seal(self, key: &[u8; 32]) -> io::Result<Vec<u8>> {
-        let (mut body, mut nonce) = (self.csv.into_inner()?.finish()?, [0; NONCE_LEN]);
-        let sealed = SystemRandom::new().fill(&mut nonce).and_then(|()| {
-            let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key)?);
-            key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(MAGIC), &mut body)
-        });
-        sealed.map_err(|_| io::Error::other("encryption failed"))?;
-        Ok([&MAGIC[..], &nonce, &body].concat())
+        let body = self.csv.into_inner()?.finish()?;
+        let mut nonce = [0; _];
+        let file =
+            SystemRandom::new().fill(&mut nonce).ok().and_then(|()| access_log::encrypt(key, nonce, body));
+        file.ok_or_else(|| io::Error::other("encryption failed"))
     }
 }

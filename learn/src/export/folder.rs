@@ -6,12 +6,11 @@ use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 
 use chrono::{DateTime, NaiveDateTime};
+use predis_model::access_log::{NAME_PREFIX, NAME_SUFFIX};
 use rustix::fs::{self, AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
-const PREFIX: &str = "access_log_";
 const STAMP: &str = "%Y%m%d_%H%M%S";
-const SUFFIX: &str = ".csv.gz.enc";
 
 /// The name of a file until it is complete.
 const PARTIAL: &str = ".partial";
@@ -92,10 +91,10 @@ impl Folder {
         file.write_all(bytes)?;
         file.sync_all()?;
         let stamp = DateTime::from_timestamp_millis(at_ms as i64).unwrap_or_default().format(STAMP);
-        let (mut name, mut number) = (format!("{PREFIX}{stamp}{SUFFIX}"), 1);
+        let (mut name, mut number) = (format!("{NAME_PREFIX}{stamp}{NAME_SUFFIX}"), 1);
         while fs::statat(&self.directory, &name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
             number += 1;
-            name = format!("{PREFIX}{stamp}_{number}{SUFFIX}");
+            name = format!("{NAME_PREFIX}{stamp}_{number}{NAME_SUFFIX}");
         }
         fs::renameat(&self.directory, PARTIAL, &self.directory, &name)?;
         Ok(name)
@@ -104,9 +103,11 @@ impl Folder {
     /// Returns the logs, oldest first. Other files are ignored.
     pub(super) fn logs(&self) -> io::Result<Vec<Log>> {
         let log = |name: &str| {
-            let (at, _) =
-                NaiveDateTime::parse_and_remainder(name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?, STAMP)
-                    .ok()?;
+            let (at, _) = NaiveDateTime::parse_and_remainder(
+                name.strip_prefix(NAME_PREFIX)?.strip_suffix(NAME_SUFFIX)?,
+                STAMP,
+            )
+            .ok()?;
             let size_bytes =
                 fs::statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW).ok()?.st_size as u64;
             Some(Log { at_ms: at.and_utc().timestamp_millis() as u64, name: name.to_owned(), size_bytes })

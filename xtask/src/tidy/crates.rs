@@ -425,7 +425,7 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: false,
         may_use: &["predis-model", "predis-policy", "predis-types"],
     },
-    Crate { package: "predis-trace", folder: "cli/trace", is_pure: false, may_use: &[] },
+    Crate { package: "predis-trace", folder: "cli/trace", is_pure: false, may_use: &["predis-resp"] },
     Crate {
         package: "predis-replay",
         folder: "cli/replay",

@@ -372,12 +372,7 @@ mod tests {
 
     #[test]
     fn only_the_first_request_to_a_key_may_store_it() {
-        let request = |key: &'static str, size_bytes| Request {
-            time_ms: 0,
-            key: key.into(),
-            size_bytes,
-            cost_us: None,
-        };
+        let request = |key: &'static str, size_bytes| Request::read(0, key.into(), size_bytes);
         let requests = [request("a", 5), request("b", 7), request("a", 5)];
         let set = |key: &'static str, value_bytes| Command::Set { key: key.into(), value_bytes };
         let expected = Window {
