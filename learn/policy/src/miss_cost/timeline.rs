@@ -16,8 +16,9 @@ const INTERVALS: usize = 8;
 struct Interval {
     began_us: u64,
     ended_us: u64,
-    /// The earliest end of the rebuilds within it.
-    first_ended_us: u64,
+    /// The beginning of the last rebuilds within it that overlap each other, and the earliest of their ends.
+    group_began_us: u64,
+    group_ended_us: u64,
     /// The time within it that has been counted. It is less than its length only if intervals have been merged.
     counted_us: u64,
 }
@@ -39,18 +40,28 @@ impl Timeline {
     /// also shows that threads share this one.
     pub(super) fn add(&mut self, began_us: u64, ended_us: u64, is_hand_off: bool) -> u64 {
         let first = self.intervals.partition_point(|interval| interval.ended_us <= began_us);
-        let mut union = Interval { began_us, ended_us, first_ended_us: ended_us, counted_us: 0 };
+        let mut union = Interval {
+            began_us,
+            ended_us,
+            group_began_us: began_us,
+            group_ended_us: ended_us,
+            counted_us: 0,
+        };
         let mut overlap_us = 0;
         let mut is_crossing = false;
         for earlier in self.intervals.drain(first..) {
             let within_us = earlier.ended_us - earlier.began_us.max(began_us).min(earlier.ended_us);
             overlap_us += within_us.min(earlier.counted_us);
-            // The writes of many threads follow each other as closely as those of a batch, but a batch's misses all precede them.
-            let ends_in_batch = ended_us <= earlier.ended_us + BURST_US && began_us <= earlier.first_ended_us;
-            is_crossing |= began_us > earlier.began_us + BURST_US && within_us > BURST_US && !ends_in_batch;
+            if within_us > BURST_US {
+                // The writes of many threads follow each other as closely as those of a batch, but a batch's misses all precede them.
+                let ends_in_batch =
+                    ended_us <= earlier.ended_us + BURST_US && began_us <= earlier.group_ended_us;
+                is_crossing |= began_us > earlier.group_began_us + BURST_US && !ends_in_batch;
+                union.group_began_us = union.group_began_us.min(earlier.group_began_us);
+                union.group_ended_us = union.group_ended_us.min(earlier.group_ended_us);
+            }
             union.began_us = union.began_us.min(earlier.began_us);
             union.ended_us = union.ended_us.max(earlier.ended_us);
-            union.first_ended_us = union.first_ended_us.min(earlier.first_ended_us);
         }
         self.crossings.add(is_crossing || is_hand_off);
         union.counted_us = union.ended_us - union.began_us;
@@ -68,8 +79,12 @@ impl Timeline {
         };
         if let Some(index) = (1..self.intervals.len()).min_by_key(gap_us) {
             let later = self.intervals.remove(index);
-            self.intervals[index - 1].ended_us = later.ended_us;
-            self.intervals[index - 1].counted_us += later.counted_us;
+            let earlier = &mut self.intervals[index - 1];
+            *earlier = Interval {
+                began_us: earlier.began_us,
+                counted_us: earlier.counted_us + later.counted_us,
+                ..later
+            };
         }
     }
 }

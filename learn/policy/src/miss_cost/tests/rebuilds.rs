@@ -303,6 +303,27 @@ fn nested_fragments_count_once_and_the_outer_one_costs_the_whole() {
 }
 
 #[test]
+fn requests_that_follow_each_other_at_once_do_not_look_concurrent() {
+    for (mut app, outer_ms) in
+        [0, 30].into_iter().flat_map(|outer_ms| apps_with(1).map(|app| (app, outer_ms)))
+    {
+        let mut rng = SplitMix64::new(1);
+        for number in 0..100 {
+            // The next request may be in the same pipeline as the last write.
+            app.now_us -= rng.below(ROUND_TRIP + 1).min(app.now_us);
+            let keys = [1, 2, 3].map(|depth| format!("fragment:{number}:{depth}"));
+            keys.iter().for_each(|key| _ = app.get(key));
+            app.work(100);
+            for key in keys.iter().rev() {
+                app.work(outer_ms);
+                app.set(key);
+            }
+        }
+        app.assert_spent_ms(100 * (100 + 3 * outer_ms));
+    }
+}
+
+#[test]
 fn a_batch_divides_its_time() {
     for (mut app, is_pipelined) in apps().map(|app| (app, true)).chain(apps_with(1).map(|app| (app, false))) {
         for batch in 0..30 {
