@@ -28,6 +28,8 @@ struct Entry {
     hash: u64,
     cost: u64,
     expiry: Expiry,
+    /// The number of caches that have missed the key, and get it only with its next write. They are the smallest.
+    missed_caches: u8,
 }
 
 /// One cache. It holds the entries from `oldest` on.
@@ -114,9 +116,10 @@ impl LruCurve {
             .filter(|entry| is_in_real_cache || !matches!(entry.expiry, Expiry::Passed));
         let stamp = stamp.filter(|_| entry.is_some());
         // A cache that has evicted nothing lacks a key of the real cache only because the key entered unseen.
-        let found = self.caches.map(|cache| {
+        let mut found = self.caches.map(|cache| {
             stamp.is_some_and(|stamp| stamp >= cache.oldest) || (is_in_real_cache && cache.evicted == 0)
         });
+        found[..entry.map_or(0, |entry| entry.missed_caches.into())].fill(false);
         let expiry = match (seen.kind, entry.map(|entry| entry.expiry)) {
             (AccessKind::Inserted, _) => seen.expire_at_ms.map_or(Expiry::Never, Expiry::AtMs),
             (AccessKind::Hit | AccessKind::Missed, Some(expiry @ Expiry::AtMs(_))) => expiry,
@@ -128,7 +131,9 @@ impl LruCurve {
             AccessKind::Hit | AccessKind::Written | AccessKind::Inserted => Some(seen.cost),
         };
         if let Some(cost) = cost.filter(|cost| *cost <= self.caches[SAME_SIZE].budget) {
-            self.insert(Entry { hash, cost, expiry });
+            let missed_caches =
+                found.iter().take_while(|is_found| !**is_found && seen.kind == AccessKind::Missed);
+            self.insert(Entry { hash, cost, expiry, missed_caches: missed_caches.count() as u8 });
         }
         found
     }
@@ -189,5 +194,21 @@ impl LruCurve {
         {
             self.remove(stamp);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cache_that_has_missed_a_key_still_lacks_it_at_the_write() {
+        let mut curve = LruCurve::new(100);
+        let mut see = |hash, kind| curve.see(hash, &SampledAccess::new(hash, kind, 1, None), 0);
+        (0..130).for_each(|hash| _ = see(hash, AccessKind::Inserted));
+        let at_miss = see(0, AccessKind::Missed);
+        assert!(!at_miss[SAME_SIZE] && at_miss[SIZES - 1]);
+        assert_eq!([AccessKind::Missed, AccessKind::Inserted].map(|kind| see(0, kind)), [at_miss; 2]);
+        assert_eq!(see(0, AccessKind::Hit), [true; SIZES]);
     }
 }
