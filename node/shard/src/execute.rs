@@ -66,10 +66,11 @@ fn execute<R: Responder>(
 }
 
 /// Counts a write that has changed nothing as an access to its first key. As in Redis, a lock then stays cached while clients wait
-/// for it.
+/// for it. A hint is no access, because that would end it.
 #[inline(never)]
 fn touch_unchanged_key(store: &mut Store<'_>, request: &Request<'_>) {
     if request.command.keys.first > 0
+        && request.command.id != CommandId::PredisHint
         && let Some(at) = store.lookup(request.key())
     {
         store.touch(request.key(), at);
