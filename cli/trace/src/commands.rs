@@ -109,7 +109,7 @@ pub(super) struct Commands {
     first_number: u64,
     /// The latest time so far. The commands of several nodes are not quite in order.
     now_us: u64,
-    /// The means stand in for the size and the cost of a key whose write the log has not shown.
+    /// A key whose write is not in the log gets the mean size and the mean cost.
     sizes_bytes: Mean,
     costs_us: Mean,
     misses: u64,

@@ -98,7 +98,7 @@ impl Replay<'_> {
         let (warm_up, training) = earlier.split_at(sample.accesses.len() - window);
 
         let mut cache = Miniature::new(PolicyKind::Learned, sample.budget);
-        // A node samples the lowest hashes, and has so many that the highest is close to their limit.
+        // A node samples the keys whose hashes are below a limit. The highest hash in the sample estimates that limit.
         let highest_hash = sample.accesses.iter().map(|access| access.hash).max().unwrap_or(u64::MAX);
         cache.pool().set_end_hash(highest_hash.saturating_add(1));
         // Nodes that compare hits ignore the exponent of their model, and so must the control.
