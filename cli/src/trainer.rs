@@ -1,5 +1,6 @@
 //! `predis trainer`: trains eviction models from a cluster's traffic until it is stopped.
 
+use crate::metrics_port::{MetricsAddress, MetricsPort};
 use clap::Args;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::key_file::KeyArgs;
@@ -17,6 +18,9 @@ use std::{sync::Arc, time::Duration};
 
 /// The interval at which the trainer polls the nodes' shadow caches.
 pub(crate) const EVERY: Duration = Duration::from_secs(2);
+
+/// The metrics port unless a flag gives another.
+const DEFAULT_METRICS_PORT: u16 = 9889;
 
 /// Train eviction models on a cluster's live traffic and promote those that improve the hit ratio.
 ///
@@ -47,6 +51,10 @@ pub(crate) struct TrainerArgs {
     /// Time that a candidate has to prove an improvement, in shadow evaluation and again in the experiment.
     #[arg(long, visible_alias = "longest", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     max_duration: Duration,
+    /// HTTP address for the trainer's own /metrics, or `off`. It needs no token. The default is 127.0.0.1:9889, or a free
+    /// port if that one is in use.
+    #[arg(long, value_name = "HOST:PORT", env = "PREDIS_TRAINER_METRICS")]
+    metrics: Option<MetricsAddress>,
 }
 
 fn address(text: &str) -> Result<String, &'static str> {
@@ -76,6 +84,14 @@ pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
     let runtime = threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;
+        let metrics_port = match &args.metrics {
+            Some(address) => MetricsPort::bind(address).await.map_err(Failure::failed)?,
+            None => MetricsPort::bind_default(DEFAULT_METRICS_PORT).await,
+        };
+        if let Some(port) = metrics_port {
+            let metrics = trainer.metrics();
+            port.spawn(move || metrics.render());
+        }
         tracing::info!("training");
         tokio::select! {
             () = trainer.run(EVERY) => {}

@@ -12,6 +12,9 @@ pub enum LearnError {
     /// A node rejected a call.
     #[error("{}", .0.message())]
     Refused(#[from] Status),
+    /// Another trainer holds the lease.
+    #[error("{0}")]
+    Standby(String),
     /// The nodes have too few training statistics for this tenant.
     #[error(
         "not enough training data for tenant {0}: the tenant needs the learned policy, a memory budget \

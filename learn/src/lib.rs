@@ -5,6 +5,7 @@
 //!   retraining  the nodes' traffic samples --> a search among candidates --> a model
 //!   merging     the nodes' training statistics --> a model, for operators who ask for one without a sample
 //!   publisher   the trainer's reports on experiments --> every node --> evidence, for `ctl` and the console
+//!   metrics     the trainer's polls, runs and failures --> its own Prometheus recorder
 //!   drill       the workloads and the model with which `predis drill rollback` provokes a rollback
 //!   export      sampled commands of all nodes --> encrypted files
 //! ```
@@ -16,6 +17,7 @@ pub mod evidence;
 pub mod export;
 mod members;
 mod merging;
+mod metrics;
 mod plan;
 mod publisher;
 mod retraining;
@@ -25,6 +27,7 @@ mod trainer;
 pub use error::LearnError;
 pub use members::{AdminConnector, Members, Nodes};
 pub use merging::merge_training_stats;
+pub use metrics::TrainerMetrics;
 pub use plan::{Step, TrainerSettings};
 pub use retraining::{NoReplay, Trained, train_now};
 pub use trainer::Trainer;

@@ -31,6 +31,10 @@ impl Time {
         self.clock.wall_ms()
     }
 
+    pub(crate) fn mono_us(&self) -> u64 {
+        self.clock.mono_us()
+    }
+
     pub(crate) fn steady_ms(&self) -> u64 {
         (self.clock.mono_us() / 1000).saturating_add_signed(self.first_ms)
     }

@@ -10,15 +10,20 @@ use predis_proto::admin::{
     RollBackModelRequest, TrainRequest, TryModelRequest,
 };
 use predis_types::Clock;
+use tonic::Code;
 
 use crate::error::{LearnError, Warnings};
 use crate::members::{Members, Nodes, reply_to};
+use crate::metrics::TrainerMetrics;
 use crate::plan::{Plan, Snapshot, Step, TrainerSettings};
 use crate::publisher::Publisher;
 use crate::retraining::Searches;
 use crate::time::Time;
 
-/// How often the trainer lease is renewed. It expires after 30 seconds.
+/// How long the cluster honours the trainer lease after a renewal.
+const LEASE_MS: u64 = 30_000;
+
+/// How often the trainer lease is renewed.
 const RENEW_MS: u64 = 10_000;
 
 /// The trainer of one cluster.
@@ -29,6 +34,7 @@ pub struct Trainer {
     plan: Plan,
     searches: Searches,
     publisher: Publisher,
+    metrics: TrainerMetrics,
     token: u64,
     renewed_ms: Option<u64>,
 }
@@ -39,6 +45,7 @@ impl Trainer {
         Trainer {
             members,
             key,
+            metrics: TrainerMetrics::new(clock.clone()),
             time: Time::new(clock),
             plan: Plan::new(settings),
             searches: Searches::default(),
@@ -53,6 +60,11 @@ impl Trainer {
     pub fn with_synchronous_searches(mut self) -> Trainer {
         self.searches.is_synchronous = true;
         self
+    }
+
+    /// Returns this trainer's metrics, which stay current while it runs.
+    pub fn metrics(&self) -> TrainerMetrics {
+        self.metrics.clone()
     }
 
     /// Calls [`Trainer::step`] at the given interval, without end. Errors are logged, and the work is retried.
@@ -72,47 +84,75 @@ impl Trainer {
     /// See [`LearnError`].
     pub fn step(&mut self) -> BoxFuture<'_, Result<Vec<Step>, LearnError>> {
         Box::pin(async move {
-            self.time.check()?;
-            let mut nodes = self.members.find().await?;
-            let at_ms = self.time.steady_ms();
-            if self.renewed_ms.is_none_or(|renewed_ms| at_ms >= renewed_ms + RENEW_MS) {
-                let token = reply_to(nodes.first.train(TrainRequest { token: self.token })).await?.token;
-                if token != self.token {
-                    // Another trainer may have published reports in the meantime.
-                    self.publisher = Publisher::default();
-                    self.token = token;
-                }
-                self.renewed_ms = Some(at_ms);
-            }
-            let models = reply_to(nodes.first.list(ListModelsRequest {})).await?.models;
-            let replies =
-                nodes.call_all(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
-            let snapshot = Snapshot {
-                at_ms,
-                models,
-                nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect(),
-            };
-            let mut steps = self.plan.next(&snapshot);
-            self.searches.update(&snapshot, &steps);
-            // A rollback must not wait for another tenant's retraining.
-            steps.sort_by_key(|step| matches!(step, Step::Train { .. }));
-            let mut done = Vec::new();
-            let mut failed = None;
-            for step in steps {
-                match self.execute(&nodes, &snapshot, step).await {
-                    Ok(Some(step)) => {
-                        tracing::info!("{}", step.describe());
-                        self.plan.done(&step, at_ms);
-                        done.push(step);
-                    }
-                    Ok(None) => {}
-                    // An error for one tenant does not hold up the others.
-                    Err(error) => failed = Some(error),
-                }
-            }
-            self.publisher.publish(&nodes, &snapshot, self.token, &mut self.plan.reports).await;
-            failed.filter(|_| done.is_empty()).map_or(Ok(done), Err)
+            let started_us = self.time.mono_us();
+            let result = self.poll().await;
+            self.metrics.count_poll(started_us, result.as_ref().err(), self.holds_lease());
+            result
         })
+    }
+
+    fn holds_lease(&self) -> bool {
+        self.renewed_ms.is_some_and(|renewed_ms| self.time.steady_ms() < renewed_ms + LEASE_MS)
+    }
+
+    /// Acquires the trainer lease, or renews it if that is due.
+    async fn hold_lease(&mut self, nodes: &mut Nodes, at_ms: u64) -> Result<(), LearnError> {
+        if self.renewed_ms.is_some_and(|renewed_ms| at_ms < renewed_ms + RENEW_MS) {
+            return Ok(());
+        }
+        let token = match reply_to(nodes.first.train(TrainRequest { token: self.token })).await {
+            Err(LearnError::Refused(status)) if status.code() == Code::FailedPrecondition => {
+                self.renewed_ms = None;
+                return Err(LearnError::Standby(status.message().to_owned()));
+            }
+            reply => reply?.token,
+        };
+        if token != self.token {
+            // Another trainer may have published reports in the meantime.
+            self.publisher = Publisher::default();
+            self.token = token;
+        }
+        self.renewed_ms = Some(at_ms);
+        Ok(())
+    }
+
+    async fn poll(&mut self) -> Result<Vec<Step>, LearnError> {
+        self.time.check()?;
+        let mut nodes = self.members.find().await?;
+        let at_ms = self.time.steady_ms();
+        self.hold_lease(&mut nodes, at_ms).await?;
+        let models = reply_to(nodes.first.list(ListModelsRequest {})).await?.models;
+        let replies = nodes.call_all(|mut node| async move { node.judge(JudgeModelsRequest {}).await }).await;
+        let snapshot = Snapshot {
+            at_ms,
+            models,
+            nodes: replies.into_iter().map(|(id, reply)| (id, reply.ok())).collect(),
+        };
+        let mut steps = self.plan.next(&snapshot);
+        self.searches.update(&snapshot, &steps);
+        // A rollback must not wait for another tenant's retraining.
+        steps.sort_by_key(|step| matches!(step, Step::Train { .. }));
+        let mut done = Vec::new();
+        let mut errors = Vec::new();
+        for step in steps {
+            match self.execute(&nodes, &snapshot, step).await {
+                Ok(Some(step)) => {
+                    tracing::info!("{}", step.describe());
+                    self.plan.done(&step, at_ms);
+                    self.metrics.count_step(&step);
+                    done.push(step);
+                }
+                Ok(None) => {}
+                // An error for one tenant does not hold up the others.
+                Err(error) => errors.push(error),
+            }
+        }
+        self.publisher.publish(&nodes, &snapshot, self.token, &mut self.plan.reports).await;
+        let failed = errors.pop_if(|_| done.is_empty());
+        for error in &errors {
+            self.metrics.count_failure(error);
+        }
+        failed.map_or(Ok(done), Err)
     }
 
     /// Returns the step as it was completed, or `None` if it is pending. The plan then asks for it again.
@@ -155,7 +195,8 @@ impl Trainer {
         is_after_drift: bool,
     ) -> Result<Option<Step>, LearnError> {
         let min_gain = self.plan.settings().min_gain;
-        let Some(finding) = self.searches.poll(nodes, snapshot, &tenant, is_after_drift, min_gain).await?
+        let Some(finding) =
+            self.searches.poll(nodes, snapshot, &tenant, is_after_drift, min_gain, &self.metrics).await?
         else {
             return Ok(None);
         };

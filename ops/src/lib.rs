@@ -18,6 +18,7 @@ mod latency;
 mod learning;
 mod markers;
 mod measure;
+mod metrics;
 mod rollouts;
 mod savings;
 mod series;

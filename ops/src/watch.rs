@@ -9,6 +9,7 @@ use crate::{
     learning::{self, Learning},
     markers::Marker,
     measure,
+    metrics::ConsoleMetrics,
     rollouts::Rollouts,
     savings::{self, Savings},
     series::{Metric, Signals, TimeRange, UnixSeconds},
@@ -63,6 +64,7 @@ pub struct Ops {
     pub(crate) rollouts: Rollouts,
     pub(crate) savings: Savings,
     pub(crate) audit: ConsoleAudit,
+    pub(crate) metrics: ConsoleMetrics,
     connection: Connection,
     latest: Mutex<Arc<Poll>>,
 }
@@ -88,6 +90,7 @@ impl Ops {
             savings: Savings::open(&store, legacy.as_ref()),
             audit: ConsoleAudit::open(&store),
             connection: Connection::open(&store, legacy.as_ref()),
+            metrics: ConsoleMetrics::new(),
             latest: Mutex::default(),
             cluster,
             config,
@@ -182,6 +185,7 @@ impl Ops {
 
     /// Takes a snapshot, records and exports its signals, and updates the incidents.
     async fn poll(&self) -> Arc<Poll> {
+        let started = Instant::now();
         let previous = self.latest().snapshot.clone();
         let on_span = self
             .exporters
@@ -198,6 +202,7 @@ impl Ops {
                 Poll { snapshot: previous.clone(), signals: Signals::default(), error: Some(error) }
             }
         });
+        self.metrics.count_poll(started.elapsed(), poll.error.is_none());
 
         let at = crate::now();
         self.store.history().record(at, &poll.signals);

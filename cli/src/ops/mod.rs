@@ -2,6 +2,7 @@
 
 mod series;
 
+use crate::metrics_port::{MetricsAddress, MetricsPort};
 use crate::server::bind;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
@@ -50,6 +51,9 @@ pub(crate) struct OpsArgs {
     /// Interval at which the cluster is polled.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     every: Duration,
+    /// A further HTTP address for the console's own /metrics. It needs no token, unlike /metrics at the --listen address.
+    #[arg(long, value_name = "HOST:PORT", env = "PREDIS_CONSOLE_METRICS", default_value = "off")]
+    metrics: MetricsAddress,
     #[command(flatten)]
     console: ConsoleArgs,
 }
@@ -164,6 +168,10 @@ pub(crate) fn run(args: &OpsArgs) -> Result<(), Failure> {
         let listen = &args.console.listen;
         let listener =
             TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
+        if let Some(port) = MetricsPort::bind(&args.metrics).await? {
+            let ops = ops.clone();
+            port.spawn(move || ops.render_metrics());
+        }
         tracing::info!("the console is at {}", options.url(listener.local_addr()?));
         ops.run(listener, options, signals.next().map(drop).boxed()).await;
         anyhow::Ok(())

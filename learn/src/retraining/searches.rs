@@ -13,6 +13,7 @@ use super::samples::Survey;
 use super::{Finding, NoReplay, Trained};
 use crate::LearnError;
 use crate::members::Nodes;
+use crate::metrics::TrainerMetrics;
 use crate::plan::{Snapshot, Step};
 
 /// The pause after a search that has failed or found too few reads. Each attempt transfers megabytes.
@@ -82,6 +83,7 @@ impl Searches {
         tenant: &str,
         is_after_drift: bool,
         min_gain: f64,
+        metrics: &TrainerMetrics,
     ) -> Result<Option<Finding>, LearnError> {
         let is_busy = self.tenants.values().any(|progress| matches!(progress, Progress::Searching(_)));
         let progress =
@@ -101,8 +103,8 @@ impl Searches {
                 Readiness::Collecting => return Ok(None),
                 Readiness::Ready(windows) => {
                     let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
-                    *progress =
-                        Progress::Searching(Task(tokio::spawn(survey.search(windows, earlier, min_gain))));
+                    let run = metrics.clone().measure_run(survey.search(windows, earlier, min_gain));
+                    *progress = Progress::Searching(Task(tokio::spawn(run)));
                 }
             }
         }

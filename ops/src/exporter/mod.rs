@@ -45,7 +45,7 @@ use tokio::{
 use transport::Http;
 
 /// The number of unsent items that are kept for one API. Beyond it, the oldest are dropped.
-const QUEUE_CAPACITY: usize = 100_000;
+pub(crate) const QUEUE_CAPACITY: usize = 100_000;
 
 /// How often `flush` checks whether the queues have drained.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     Ops,
+    metrics::Remediation,
     series::{Metric, TimeRange, UnixSeconds},
     snapshot::with_timeout,
     store::Store,
@@ -63,17 +64,24 @@ pub(crate) async fn remediate(ops: &Ops, lease: &mut Lease) {
         let commands_per_read =
             if action == Action::Throttle { commands_per_read(&ops.store, at).await } else { 1.0 };
         let situation = Situation { incident: &incident, snapshot: &poll.snapshot, commands_per_read };
-        let event = match (situation.plan(action, rule.factor), channel.clone().filter(|_| rule.is_live())) {
-            (Err(obstacle), _) => Event::CannotRemediate { reason: obstacle.to_string() },
-            (Ok(plan), None) => Event::DryRun { action: plan.to_string() },
-            (Ok(plan), Some(channel)) => {
-                let action = plan.to_string();
-                match async { execute(plan, channel?).await }.await {
-                    Ok(()) => Event::Remediated { action },
-                    Err(status) => Event::RemediationFailed { action, error: status.message().to_owned() },
+        let (result, event) =
+            match (situation.plan(action, rule.factor), channel.clone().filter(|_| rule.is_live())) {
+                (Err(obstacle), _) => {
+                    (Remediation::NotApplicable, Event::CannotRemediate { reason: obstacle.to_string() })
                 }
-            }
-        };
+                (Ok(plan), None) => (Remediation::DryRun, Event::DryRun { action: plan.to_string() }),
+                (Ok(plan), Some(channel)) => {
+                    let action = plan.to_string();
+                    match async { execute(plan, channel?).await }.await {
+                        Ok(()) => (Remediation::Done, Event::Remediated { action }),
+                        Err(status) => (
+                            Remediation::Failed,
+                            Event::RemediationFailed { action, error: status.message().to_owned() },
+                        ),
+                    }
+                }
+            };
+        ops.metrics.count_remediation(result);
         lock(&ops.incidents).record(incident.id, at, event);
     }
 }

@@ -10,7 +10,7 @@ mod views;
 pub(crate) use error::ApiError;
 pub(crate) use range::Range;
 
-use crate::{audit, incident, keys, learning, rollouts, savings, watch::Ops};
+use crate::{audit, incident, keys, learning, metrics, rollouts, savings, watch::Ops};
 use access::{Access, ConsoleOptions};
 use axum::{Router, routing::get};
 use serde::Serialize;
@@ -74,6 +74,7 @@ pub(crate) fn router(console: Console) -> Router {
     let pages = PAGES.iter().fold(Router::new(), |router, path| router.route(path, get(access::page)));
     pages
         .route("/assets/{*path}", get(assets::file))
+        .route("/metrics", get(metrics::page))
         .merge(access::routes())
         .merge(views::routes())
         .merge(keys::routes())
