@@ -12,6 +12,7 @@
 //! The first round compares tables. If miss costs differ, the second tries the best table with several cost exponents, and
 //! origin time takes the place of the hit ratio. The last tries other settings. The same samples always give the same result.
 
+mod history;
 mod ranking;
 mod replay;
 #[cfg(test)]
@@ -23,7 +24,8 @@ use std::sync::Arc;
 use predis_policy::{Model, PolicyKind, Settings};
 
 use crate::comparison::{Objective, Reads};
-use crate::sample::Sample;
+use crate::sample::{Access, Sample};
+pub use history::{History, HistoryRequest, HistorySource};
 pub use ranking::{Kind, Ranking, Row};
 use replay::{Replay, Statistics};
 pub use window::{Readiness, Wait, Window};
@@ -33,6 +35,9 @@ const MIN_SCORED_READS: u64 = 1_000;
 
 /// The built-in model's part in a table of fresh counts. It supplies the ages that are longer than the sample.
 const BUILT_IN_PART: f32 = 0.1;
+
+/// The part that the access logs have in a table that combines them with the fresh counts.
+const HISTORICAL_PART: f32 = 0.2;
 
 /// The cost exponents that are tried, in percent.
 const COST_EXPONENTS: [u8; 4] = [0, 50, 75, 100];
@@ -57,6 +62,22 @@ pub struct Recording {
     pub window: u64,
 }
 
+impl Recording {
+    /// Returns the accesses that warm the cache up, those that train the candidates, and those that are held out.
+    fn parts(&self) -> (&[Access], &[Access], &[Access]) {
+        let accesses = &self.sample.accesses;
+        let window = self.window.min(accesses.len() as u64) as usize;
+        let (earlier, held_out) = accesses.split_at(accesses.len() - window / 2);
+        let (warm_up, training) = earlier.split_at(accesses.len() - window);
+        (warm_up, training, held_out)
+    }
+
+    /// A node samples the keys whose hashes are below a limit. The highest hash in the sample estimates that limit.
+    fn end_hash(&self) -> u64 {
+        self.sample.accesses.iter().map(|access| access.hash).max().unwrap_or(u64::MAX).saturating_add(1)
+    }
+}
+
 /// A model that the tenant has had before.
 #[derive(Clone, Debug)]
 pub struct EarlierModel {
@@ -75,6 +96,8 @@ pub struct Search {
     pub recordings: Vec<Recording>,
     /// The tenant's earlier models.
     pub earlier: Vec<EarlierModel>,
+    /// What the access logs show of the traffic before the held-out parts of the recordings.
+    pub history: Option<History>,
     /// Whether the cluster accepts models whose settings are not the defaults.
     pub accepts_settings: bool,
     /// What the candidates are compared by. [`Objective::OriginTime`] requires a cluster that accepts cost exponents.
@@ -176,10 +199,10 @@ impl Search {
         let winner = scorer.best(&candidates)?;
 
         let Candidate { kind, table, .. } = &candidates[winner];
+        let fresh = || fresh_counts(replays.iter().filter_map(|replay| replay.fresh.at_end.as_ref()));
         let retrained = match kind {
-            Kind::FreshCounts => {
-                fresh_counts(replays.iter().filter_map(|replay| replay.fresh.at_end.as_ref()))
-            }
+            Kind::WithHistory => self.with_history(fresh().as_ref()),
+            Kind::FreshCounts => fresh(),
             Kind::CurrentCounts => merge(replays.iter().filter_map(|replay| replay.current.at_end.as_ref())),
             _ => None,
         };
@@ -188,6 +211,16 @@ impl Search {
             model: model.with_settings(table.model.settings()),
             intervals: *intervals,
             ranking: self.rank(&candidates, winner, &scorer),
+        })
+    }
+
+    /// Combines the fresh counts with the table from the access logs, if there are both.
+    fn with_history(&self, fresh: Option<&Statistics>) -> Option<Statistics> {
+        let (fresh, history) = fresh.zip(self.history.as_ref())?;
+        let parts = [(&fresh.model, 1.0 - HISTORICAL_PART), (&history.model, HISTORICAL_PART)];
+        Some(Statistics {
+            model: Model::mean(parts.into_iter())?,
+            intervals: fresh.intervals + history.intervals,
         })
     }
 
@@ -211,7 +244,11 @@ impl Search {
         let fresh = fresh_counts(replays.iter().filter_map(|replay| replay.fresh.at_split.as_ref()));
         let current = merge(replays.iter().filter_map(|replay| replay.current.at_split.as_ref()));
         let mut candidates = Vec::new();
-        for (kind, table) in [(Kind::FreshCounts, fresh), (Kind::CurrentCounts, current)] {
+        // The fresh counts also compete alone, because the logs may show a workload that has ended.
+        let with_history = self.with_history(fresh.as_ref());
+        for (kind, table) in
+            [(Kind::WithHistory, with_history), (Kind::FreshCounts, fresh), (Kind::CurrentCounts, current)]
+        {
             candidates.extend(table.map(|table| first_round(kind, None, &table.model, table.intervals)));
         }
         candidates.push(first_round(Kind::BuiltIn, None, &Model::start(), 0));

@@ -104,6 +104,7 @@ impl Survey {
         let recordings = any_succeeded(join_all(fetches).await)?;
         let search = Search {
             recordings,
+            history: None,
             earlier,
             accepts_settings: self.accepts_settings,
             objective: self.objective,

@@ -155,6 +155,7 @@ impl Trainer {
         let search = Search {
             recordings,
             earlier: self.earlier.clone(),
+            history: None,
             accepts_settings: true,
             objective,
             min_gain: MIN_GAIN,

@@ -14,6 +14,8 @@ pub enum Kind {
     Control,
     /// A table counted from all sampled keys since the workload changed.
     FreshCounts,
+    /// Four fifths of the fresh counts, and one fifth of a table counted from the access logs.
+    WithHistory,
     /// The nodes' own statistics, merged.
     CurrentCounts,
     /// The model that a new cache starts from. It was not trained on the tenant's traffic, so it is never submitted.
@@ -34,6 +36,7 @@ impl Kind {
         let table = match self {
             Kind::Control => "control".to_owned(),
             Kind::FreshCounts => "fresh counts".to_owned(),
+            Kind::WithHistory => "fresh counts with history".to_owned(),
             Kind::CurrentCounts => "current counts".to_owned(),
             Kind::BuiltIn => "built-in model".to_owned(),
             Kind::Earlier => format!("earlier model {}", short(earlier_id.unwrap_or_default())),

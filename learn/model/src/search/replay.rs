@@ -93,14 +93,11 @@ fn learned(cache: &Miniature) -> Option<Statistics> {
 impl Replay<'_> {
     pub(super) fn prepare(recording: &Recording, objective: Objective) -> Replay<'_> {
         let sample = &recording.sample;
-        let window = recording.window.min(sample.accesses.len() as u64) as usize;
-        let (earlier, later) = sample.accesses.split_at(sample.accesses.len() - window / 2);
-        let (warm_up, training) = earlier.split_at(sample.accesses.len() - window);
+        let (warm_up, training, later) = recording.parts();
+        let earlier = &sample.accesses[..warm_up.len() + training.len()];
 
         let mut cache = Miniature::new(PolicyKind::Learned, sample.budget);
-        // A node samples the keys whose hashes are below a limit. The highest hash in the sample estimates that limit.
-        let highest_hash = sample.accesses.iter().map(|access| access.hash).max().unwrap_or(u64::MAX);
-        cache.pool().set_end_hash(highest_hash.saturating_add(1));
+        cache.pool().set_end_hash(recording.end_hash());
         // Nodes that compare hits ignore the exponent of their model, and so must the control.
         cache.pool().ignore_costs(objective == Objective::Hits);
         if let Some(snapshot) = &sample.snapshot {

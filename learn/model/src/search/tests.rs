@@ -27,6 +27,7 @@ fn search(recording: Recording) -> Search {
     Search {
         recordings: vec![recording],
         earlier: Vec::new(),
+        history: None,
         accepts_settings: true,
         objective: Objective::OriginTime,
         min_gain: 0.001,
@@ -61,6 +62,30 @@ fn fresh_counts_beat_a_control_that_does_not_suit_the_workload() {
     );
     assert!(outcome.ranking.is_better && outcome.ranking.summary().starts_with("fresh counts"));
     assert_eq!(outcome.ranking.objective, Objective::Hits, "no cost is known");
+}
+
+#[test]
+fn the_access_logs_are_a_fifth_of_a_table_that_must_win_on_recent_traffic() {
+    let yesterday = search(recording(tickets(40_000), None)).run().unwrap();
+    let with_logs_of = |model: &Model, recording| {
+        let history = History { model: model.clone(), intervals: 1_000_000, requests: 2_000_000 };
+        Search { history: Some(history), ..search(recording) }.run().unwrap()
+    };
+    // The workload of the logs returns at the split, so the fresh counts have not seen it.
+    let outcome = with_logs_of(&yesterday.model, recording(skewed(20_000).chain(tickets(20_000)), None));
+    assert_eq!(outcome.ranking.winner().kind, Kind::WithHistory, "{:#?}", outcome.ranking);
+    assert!(outcome.ranking.winner().gain > row(&outcome, Kind::FreshCounts).gain + 0.01);
+    assert!(outcome.intervals > 1_000_000);
+
+    let outcome = with_logs_of(&Model::wrong(), recording(skewed(40_000), None));
+    assert_ne!(outcome.ranking.winner().kind, Kind::WithHistory, "{:#?}", outcome.ranking);
+}
+
+#[test]
+fn the_second_half_of_the_window_is_held_out() {
+    let mut recording = Recording { window: 40, ..recording(0..100, None) };
+    (0..).zip(&mut recording.sample.accesses).for_each(|(at_s, access)| access.at_s = at_s);
+    assert_eq!(recording.held_out_ms(), 20_000);
 }
 
 #[test]
