@@ -10,6 +10,7 @@ use predis_proto::admin::{LessonReply, LessonRequest, ListModelsRequest, ModelSt
 
 use crate::LearnError;
 use crate::members::{Nodes, reply_to};
+use crate::plan::DEFAULT_TENANT;
 
 /// The part that the nodes' statistics have in a model.
 const RECENT: f32 = 0.8;
@@ -37,13 +38,16 @@ pub fn merge_training_stats<'a>(
         let since_change = replies.iter().any(|reply| reply.since_change);
         replies.retain(|reply| reply.since_change == since_change && !reply.table.is_empty());
         let known = reply_to(nodes.first.clone().list(ListModelsRequest {})).await?.models;
-        let parent =
-            known.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
-        let parent = parent.and_then(|parent| Document::read(&parent.document).ok());
-        // A frozen table stands for a conventional policy, and says nothing about the traffic.
-        let older =
-            parent.as_ref().map(|parent| parent.model.clone()).filter(|model| !model.settings().is_frozen);
-        let older = older.unwrap_or_else(Model::start);
+        let in_production = |tenant: &str| {
+            let found = known
+                .iter()
+                .find(|model| model.tenant == tenant && model.status() == ModelStatus::Production)?;
+            Document::read(&found.document).ok()
+        };
+        let parent = in_production(tenant);
+        // The default tenant's model serves a tenant that has none, unless it is frozen.
+        let shared = || in_production(DEFAULT_TENANT).filter(|shared| !shared.model.settings().is_frozen);
+        let older = parent.clone().or_else(shared).map_or_else(Model::start, |older| older.model);
         let model = blend(&replies, &older)
             .ok_or_else(|| failed.unwrap_or(LearnError::TooLittle(tenant.to_owned())))?;
         let intervals = replies.iter().map(|reply| reply.intervals).sum::<f64>() as u64;
@@ -56,7 +60,9 @@ fn blend(replies: &[LessonReply], older: &Model) -> Option<Model> {
     let read = |reply: &LessonReply| Some((Model::from_bytes(&reply.table)?, reply.intervals as f32));
     let replies: Vec<(Model, f32)> = replies.iter().filter_map(read).collect();
     let recent = Model::mean(replies.iter().map(|(model, intervals)| (model, *intervals)))?;
-    let model = Model::mean([(&recent, RECENT), (older, 1.0 - RECENT)].into_iter())?;
+    // A frozen table stands for a conventional policy, and says nothing about the traffic.
+    let table = if older.settings().is_frozen { &*Model::start() } else { older };
+    let model = Model::mean([(&recent, RECENT), (table, 1.0 - RECENT)].into_iter())?;
     // The statistics say nothing about miss costs, so the exponent that has won an experiment stays.
     let Settings { cost_exponent_percent, .. } = older.settings();
     Some(model.with_settings(Settings { cost_exponent_percent, ..Settings::DEFAULT }))
@@ -85,5 +91,8 @@ mod tests {
 
         let settings = Settings { cost_exponent_percent: 75, ..Settings::DEFAULT };
         assert_eq!(blend(&replies, &only(2).with_settings(settings)).unwrap().settings(), settings);
+        let after_frozen = blend(&replies, &only(2).with_settings(settings).frozen()).unwrap();
+        assert_eq!(after_frozen.settings(), settings);
+        assert!(after_frozen.cells().nth(2).unwrap() < 0.1);
     }
 }

@@ -32,7 +32,7 @@ use experiment::Experiment;
 use health::Health;
 use probation::Probation;
 pub(crate) use reports::Reports;
-pub(crate) use snapshot::Snapshot;
+pub(crate) use snapshot::{DEFAULT_TENANT, Snapshot};
 pub use step::Step;
 
 /// The settings for training and evaluating models.

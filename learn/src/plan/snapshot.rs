@@ -7,7 +7,7 @@ use predis_model::protected::ProtectedReads;
 use predis_proto::admin::{self, JudgeModelsReply, Judgement, Model, ModelStatus};
 
 /// The tenant whose production model also serves the tenants that have none.
-const DEFAULT_TENANT: &str = "default";
+pub(crate) const DEFAULT_TENANT: &str = "default";
 
 /// The cluster's models and the nodes' replies at one time.
 #[derive(Clone, Debug, Default)]
