@@ -17,4 +17,4 @@ mod shares;
 
 pub use privacy::Privacy;
 pub use roster::{FederationError, Roster, public_key};
-pub use round::{MESSAGE_BYTES, Round};
+pub use round::{Average, MESSAGE_BYTES, Round};

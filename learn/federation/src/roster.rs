@@ -1,7 +1,8 @@
-//! The parameters on which all participants must agree before a round: the members, the threshold and the noise.
+//! The parameters on which all participants must agree before a round: the members, the threshold, the noise and the cost exponent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use predis_policy::Settings;
 use x25519_dalek::{PublicKey, StaticSecret};
 
 use crate::Privacy;
@@ -52,6 +53,8 @@ pub struct Roster {
     pub threshold: usize,
     /// With `None`, the sum is exact.
     pub privacy: Option<Privacy>,
+    /// The cost exponent of the result, which is public by agreement. With `None`, an exact round averages the participants' own.
+    pub cost_exponent_percent: Option<u8>,
 }
 
 /// Returns the public key of a secret.
@@ -104,10 +107,23 @@ impl Roster {
             &format!("{least} to {count}"),
             self.threshold,
         )?;
+        let percent = self.cost_exponent_percent.unwrap_or(0);
+        ensure(
+            Settings::COST_EXPONENT_PERCENTS.contains(&percent),
+            "cost_exponent",
+            "0 to 2",
+            f64::from(percent) / 100.0,
+        )?;
         let Some(Privacy { noise, epsilon, delta }) = self.privacy else { return Ok(()) };
         ensure((0.01..=1_000.0).contains(&noise), "noise", "0.01 to 1000", noise)?;
         ensure(epsilon > 0.0 && epsilon <= 500.0, "epsilon", "above 0 and at most 500", epsilon)?;
         ensure((1e-15..=0.01).contains(&delta), "delta", "1e-15 to 0.01", delta)
+    }
+
+    /// Returns true if the participants send their cost exponents. With noise they do not: the privacy budget covers only the
+    /// table, and the noise of a few participants would exceed the whole range of an exponent.
+    pub fn averages_cost_exponents(&self) -> bool {
+        self.privacy.is_none() && self.cost_exponent_percent.is_none()
     }
 
     /// Returns the standard deviation of each participant's noise. The minimum number of contributors together add what is

@@ -15,7 +15,7 @@ use predis_cli_common::key_file::{self, KeyArgs};
 use predis_cli_common::logging;
 use predis_cli_common::model_file;
 use predis_cli_common::output;
-use predis_federation::{FederationError, Roster, Round, public_key};
+use predis_federation::{Average, FederationError, Roster, Round, public_key};
 use predis_model::document::{Draft, short, sign};
 use predis_policy::Model;
 use rand::{RngCore, SeedableRng, rngs::StdRng};
@@ -57,7 +57,7 @@ enum FederateCommand {
 struct RoundArgs {
     /// The round number, which all participants must share. An identity contributes once per number, even with another roster.
     number: u64,
-    /// The TOML file with the participants, threshold and privacy settings. All participants must use the same one.
+    /// The TOML file with the participants, threshold, privacy settings and cost exponent. All participants must use the same one.
     #[arg(long, value_name = "FILE")]
     roster: PathBuf,
     /// A directory that all participants can read and write. It does not need to be trusted.
@@ -112,17 +112,35 @@ fn round(args: &RoundArgs, identity: &Path) -> Result<(String, serde_json::Value
     let exchange =
         Exchange::open(&args.exchange, args.number, &roster, round.name()).map_err(Failure::failed)?;
     let (is_new, epsilon) = ledger::enter(identity, args.number, roster.privacy).map_err(Failure::failed)?;
-    let own = is_new.then_some(&*own);
-    let (model, contributors) =
-        take_part(&round, &roster, &exchange, own, args.wait).map_err(Failure::failed)?;
+    let (Average { model, has_cost_exponent }, contributors) =
+        take_part(&round, &roster, &exchange, is_new.then_some(&*own), args.wait).map_err(Failure::failed)?;
+    if !has_cost_exponent && cost_exponent(&own) > 0.0 {
+        let reason = if roster.averages_cost_exponents() {
+            "a participant runs an older release, or its messages were cut short"
+        } else {
+            "a round with noise needs a line such as `cost_exponent = 0.75` in the roster"
+        };
+        tracing::warn!(
+            "the shared model lacks the cost exponent of {} ({}): {reason}",
+            args.model.display(),
+            cost_exponent(&own)
+        );
+    }
     let source = format!("round {} of {} participants", args.number, contributors.len());
     let draft = Draft { source: source.clone(), ..Draft::default() };
     let id = model_file::write(&args.out, &sign(&draft, &model, &key).map_err(Failure::usage)?)?.id;
     let out = args.out.display().to_string();
     let spent = epsilon
         .map_or_else(|| "without noise".to_owned(), |epsilon| format!("epsilon is {epsilon:.2} so far"));
-    let text = format!("wrote model {} to {out}, from {source}; {spent}", short(&id));
-    Ok((text, json!({ "model": id, "out": out, "contributors": contributors, "epsilon": epsilon })))
+    let exponent = cost_exponent(&model);
+    let weighting = if exponent > 0.0 { format!(", with cost exponent {exponent}") } else { String::new() };
+    let text = format!("wrote model {} to {out}, from {source}{weighting}; {spent}", short(&id));
+    let json = json!({ "model": id, "out": out, "contributors": contributors, "epsilon": epsilon, "cost_exponent": exponent });
+    Ok((text, json))
+}
+
+fn cost_exponent(model: &Model) -> f64 {
+    f64::from(model.settings().cost_exponent_percent) / 100.0
 }
 
 /// Runs both phases, and returns the shared model and the contributors. If `own` is `None`, it only reads the result.
@@ -132,7 +150,7 @@ fn take_part(
     exchange: &Exchange<'_>,
     own: Option<&Model>,
     wait: Duration,
-) -> anyhow::Result<(Model, BTreeSet<String>)> {
+) -> anyhow::Result<(Average, BTreeSet<String>)> {
     let rng = &mut Secure(StdRng::from_entropy());
     if let Some(model) = own {
         exchange.send(Phase::Share, &round.share(model, rng))?;

@@ -15,6 +15,7 @@ struct Written {
     threshold: usize,
     participants: BTreeMap<String, String>,
     privacy: Option<WrittenPrivacy>,
+    cost_exponent: Option<f64>,
 }
 
 #[derive(Deserialize)]
@@ -25,8 +26,12 @@ struct WrittenPrivacy {
     delta: f64,
 }
 
+fn percent(exponent: f64) -> Option<u8> {
+    (0.0..=2.0).contains(&exponent).then(|| (100.0 * exponent).round() as u8)
+}
+
 pub(super) fn read(path: &Path) -> anyhow::Result<Roster> {
-    let Written { threshold, participants, privacy } =
+    let Written { threshold, participants, privacy, cost_exponent } =
         toml::from_str(&std::io::read_to_string(File::open(path)?.take(MAX_BYTES))?)?;
     let participants = participants.into_iter().map(|(name, key)| {
         let rule = || {
@@ -37,5 +42,13 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Roster> {
         from_hex(&key).with_context(rule).map(|key| (name, key))
     });
     let privacy = privacy.map(|WrittenPrivacy { noise, epsilon, delta }| Privacy { noise, epsilon, delta });
-    Ok(Roster { participants: participants.collect::<anyhow::Result<_>>()?, threshold, privacy })
+    let cost_exponent_percent = cost_exponent.map(|exponent| {
+        percent(exponent).with_context(|| format!("cost_exponent: must be 0 to 2, got {exponent}"))
+    });
+    Ok(Roster {
+        participants: participants.collect::<anyhow::Result<_>>()?,
+        threshold,
+        privacy,
+        cost_exponent_percent: cost_exponent_percent.transpose()?,
+    })
 }
