@@ -27,9 +27,12 @@ def read(log: str | Path, key_file: str | Path) -> str:
     except ValueError:
         raise ValueError(f"{key_file} must have a key of 64 hexadecimal digits") from None
     try:
-        return gzip.decompress(key.decrypt(data[8:20], data[20:], MAGIC)).decode()
+        text = gzip.decompress(key.decrypt(data[8:20], data[20:], MAGIC)).decode()
     except InvalidTag:
         raise ValueError(f"{log} is damaged, or was written with another key than {key_file}") from None
+    header, _, rows = text.partition("\n")
+    # Older logs lack the last column. It is added, so that all logs fit under one header.
+    return text if "keys_one_in" in header else f"{header},keys_one_in\n" + rows.replace("\n", ",\n")
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-//! `predis collect`: exports a sample of a cluster's commands to access log files until it is stopped.
+//! `predis collect`: exports the commands on a sample of a cluster's keys to access log files until it is stopped.
 
 use clap::Args;
 use futures_util::FutureExt;
@@ -22,7 +22,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 /// How much may wait in memory while the disk fails.
 const WAITING_BYTES: usize = 256 << 20;
 
-/// Export a sample of a cluster's commands to compressed, encrypted CSV files.
+/// Export the commands on a sample of a cluster's keys to compressed, encrypted CSV files.
 ///
 /// Runs until it is stopped. The files contain key hashes, never keys or values. Requires the admin role.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ pub(crate) struct CollectArgs {
     /// ~/.config/predis].
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Percentage of commands to sample, rounded to one in N.
+    /// Percentage of the keys whose commands are logged, rounded to one in N.
     #[arg(long, value_name = "N%", default_value = "0.1%", value_parser = one_in)]
     rate: u32,
     /// Interval between files.

@@ -39,7 +39,7 @@ pub struct Export {
 }
 
 impl Export {
-    /// Makes the nodes that reply sample their commands.
+    /// Makes the nodes that reply record the commands on one key in `one_in`.
     ///
     /// # Errors
     /// Returns an error if no node replies.
@@ -93,7 +93,12 @@ impl Export {
                     let before = self.totals.insert(node, (incarnation, total));
                     let before =
                         before.map_or(total, |(then, total)| if then == incarnation { total } else { 0 });
-                    self.spool.add(node, &events, total.saturating_sub(before + events.len() as u64));
+                    self.spool.add(
+                        node,
+                        self.one_in,
+                        &events,
+                        total.saturating_sub(before + events.len() as u64),
+                    );
                     has_more |= more;
                 }
                 Err(error) => failed = Some(error),

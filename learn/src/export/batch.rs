@@ -7,7 +7,7 @@ use predis_model::access_log;
 use predis_proto::admin::AccessEvent;
 use ring::rand::{SecureRandom, SystemRandom};
 
-const HEADER: &str = "time,key,size,command,hit,latency_ns,tenant,node,arm";
+const HEADER: &str = "time,key,size,command,hit,latency_ns,tenant,node,arm,keys_one_in";
 
 /// The events of one file.
 pub(super) struct Batch {
@@ -22,7 +22,8 @@ impl Default for Batch {
 }
 
 impl Batch {
-    pub(super) fn add(&mut self, node: u64, event: &AccessEvent) -> io::Result<()> {
+    /// Adds an event of a node that was asked to sample one key in `one_in`.
+    pub(super) fn add(&mut self, node: u64, one_in: u32, event: &AccessEvent) -> io::Result<()> {
         if self.events == 0 {
             writeln!(self.csv, "{HEADER}")?;
         }
@@ -31,10 +32,15 @@ impl Batch {
         let (seconds, micros) = (at_us / 1_000_000, at_us % 1_000_000);
         let hit = hit.map_or("", |hit| if hit { "1" } else { "0" });
         let arm = if *on_trial { "trial" } else { "control" };
-        writeln!(
+        write!(
             self.csv,
-            "{seconds}.{micros:06},{key_hash:016x},{size_bytes},{command},{hit},{latency_ns},{tenant_id},{node},{arm}"
+            "{seconds}.{micros:06},{key_hash:016x},{size_bytes},{command},{hit},{latency_ns},{tenant_id},{node},{arm},"
         )?;
+        // Other keys come from a node of a release that samples commands, or were buffered for a collector with another rate.
+        if key_hash.is_multiple_of(one_in.into()) {
+            write!(self.csv, "{one_in}")?;
+        }
+        writeln!(self.csv)?;
         self.events += 1;
         Ok(())
     }

@@ -66,13 +66,13 @@ impl Spool {
         }
     }
 
-    /// Adds a node's events. `lost` is the number that it has dropped before them.
-    pub(super) fn add(&mut self, node: u64, events: &[AccessEvent], lost: u64) {
+    /// Adds the events of a node that samples one key in `one_in`. `lost` is the number that it has dropped before them.
+    pub(super) fn add(&mut self, node: u64, one_in: u32, events: &[AccessEvent], lost: u64) {
         self.count_dropped(
             lost,
             "a node's sample buffer overflowed, a reply was lost, or another collector fetched them",
         );
-        let failed = events.iter().filter(|event| self.batch.add(node, event).is_err()).count();
+        let failed = events.iter().filter(|event| self.batch.add(node, one_in, event).is_err()).count();
         self.count_dropped(failed as u64, "compression failed");
     }
 

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::*;
 
 const HOUR_MS: u64 = 3_600_000;
+const ONE_IN: u32 = 5;
 
 struct Rig {
     root: TempDir,
@@ -36,7 +37,7 @@ impl Rig {
             hit: Some(true),
             ..Default::default()
         };
-        self.spool.add(3, &[event], 0);
+        self.spool.add(3, ONE_IN, &[event], 0);
         self.spool.close_batch(&self.time)
     }
 
@@ -48,6 +49,8 @@ impl Rig {
 #[test]
 fn a_file_is_private_and_has_the_documented_format() {
     let mut rig = Rig::new();
+    let outside_of_sample = AccessEvent { command: "del".into(), key_hash: 7, ..Default::default() };
+    rig.spool.add(4, ONE_IN, &[outside_of_sample], 0);
     rig.export().unwrap();
     let path = rig.root.path().join("access_log_20000229_000000.csv.gz.enc");
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
@@ -58,7 +61,9 @@ fn a_file_is_private_and_has_the_documented_format() {
     let packed = key.open_in_place(nonce, Aad::from(b"PREDISA1"), body).unwrap();
     assert_eq!(
         io::read_to_string(flate2::read::GzDecoder::new(&*packed)).unwrap(),
-        "time,key,size,command,hit,latency_ns,tenant,node,arm\n1.000002,00000000000000ff,0,get,1,0,0,3,control\n"
+        "time,key,size,command,hit,latency_ns,tenant,node,arm,keys_one_in\n\
+         0.000000,0000000000000007,0,del,,0,0,4,control,\n\
+         1.000002,00000000000000ff,0,get,1,0,0,3,control,5\n"
     );
 }
 

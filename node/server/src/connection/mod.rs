@@ -31,7 +31,7 @@ use crate::{
     proxy,
     pubsub::subscriber_input::InputWatch,
     standalone::redis_replicas::ReplicaOptions,
-    stats::{collector::SamplingCountdown, traffic::Route},
+    stats::traffic::Route,
     transaction::{self, TransactionState},
 };
 use bytes::{Buf, BufMut, BytesMut, buf::Limit};
@@ -84,8 +84,6 @@ pub(crate) struct Connection {
     pub(crate) discards_replies: bool,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) transaction: TransactionState,
-    /// Counts down to the next command that is sampled for the access log.
-    pub(crate) countdown: SamplingCountdown,
     /// Whether the current pipeline has subscribed to something.
     pub(crate) has_subscribed: bool,
     /// The blocking command at which the current pipeline has stopped.
@@ -147,7 +145,6 @@ impl Connection {
             discards_replies: false,
             reply_mode: ReplyMode::On,
             transaction: TransactionState::default(),
-            countdown: SamplingCountdown::new(registration.session.id),
             has_subscribed: false,
             deferred: None,
             route: Route::new(),

@@ -57,11 +57,14 @@ impl Pipeline<'_> {
         };
         insight::observe(connection, buffered.len(), nanos_each * count / 1000, command);
         connection.trace = None;
-        connection.countdown.advance(buffered.len(), &connection.server.collector, |index| {
-            if let Some(executed) = command(index).filter(|executed| !executed.spec.runs_script()) {
-                connection.server.record_access_event(connection.session.tenant(), executed, nanos_each);
+        if let Some(sample) = connection.server.collector.sample() {
+            let tenant = connection.session.tenant();
+            for executed in
+                (0..buffered.len()).filter_map(command).filter(|executed| !executed.spec.runs_script())
+            {
+                connection.server.record_access_event(sample, tenant, executed, nanos_each);
             }
-        });
+        }
 
         connection.session.record_commands(last.spec.id, count);
         // A run of the same command is counted with one update of the shared counters.

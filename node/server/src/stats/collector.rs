@@ -1,7 +1,8 @@
-//! Samples commands on keys as access events, and buffers them in a lock-free ring until `Models.Collect` drains it.
+//! Records all commands on a sample of the keys as access events, and buffers them in a lock-free ring until `Models.Collect` drains
+//! it. A sample of the commands would lack most reuses of a key.
 //!
 //! ```text
-//! a connection's countdown --one subtraction per batch--> at zero: an Event --> the ring --> Models.Collect
+//! a command --the hash of its first key is a multiple of `one_in`--> an Event --> the ring --> Models.Collect
 //! ```
 //! Commands are sampled, and the ring is allocated, only while a consumer has drained events recently. A request never
 //! waits: an event that finds the ring full is dropped and counted. This module does not interpret events.
@@ -10,7 +11,8 @@ use crate::{Server, stats::insight::Executed};
 use arc_swap::ArcSwapOption;
 use crossbeam_queue::ArrayQueue;
 use predis_resp::{CommandId, parse_integer};
-use predis_types::{Rng, SplitMix64, TenantId, mix64};
+use predis_types::TenantId;
+use std::num::NonZeroU32;
 use std::sync::{
     Arc,
     atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -56,7 +58,7 @@ pub struct Event {
 #[derive(Default)]
 pub struct Collector {
     ring: ArcSwapOption<ArrayQueue<Event>>,
-    /// One command in this many is sampled. 0 turns sampling off.
+    /// One key in this many is sampled. 0 turns sampling off.
     one_in: AtomicU32,
     last_drained_us: AtomicU64,
     drained: AtomicU64,
@@ -64,7 +66,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Removes and returns up to `max_events` events, oldest first. From now on, one command in `one_in` is sampled.
+    /// Removes and returns up to `max_events` events, oldest first. From now on, one key in `one_in` is sampled.
     pub fn drain(&self, one_in: u32, max_events: usize, now_us: u64) -> Vec<Event> {
         self.last_drained_us.store(now_us, Relaxed);
         // `rcu` returns the previous value, so the call that allocates the ring returns no events.
@@ -74,6 +76,12 @@ impl Collector {
         let events: Vec<Event> = std::iter::from_fn(|| ring.as_ref()?.pop()).take(max_events).collect();
         self.drained.fetch_add(events.len() as u64, Relaxed);
         events
+    }
+
+    /// Returns the present sample, or `None` if sampling is off.
+    #[inline]
+    pub(crate) fn sample(&self) -> Option<KeySample> {
+        NonZeroU32::new(self.one_in.load(Relaxed)).map(|one_in| KeySample { one_in })
     }
 
     /// Returns the number of events that were drained and the number that were dropped.
@@ -97,58 +105,26 @@ impl Collector {
     }
 }
 
-/// Chooses which commands of one connection are sampled. The gaps between samples are geometrically distributed, so
-/// neither a periodic workload nor short-lived connections bias the sample.
-pub(crate) struct SamplingCountdown {
-    /// The number of commands to skip before the next sample.
-    gap: usize,
-    /// The sampling rate for which `gap` was drawn.
-    one_in: u32,
-    rng: SplitMix64,
+/// The keys whose commands are recorded. They depend only on the hash, so they are the same on every node and after a restart.
+#[derive(Clone, Copy)]
+pub(crate) struct KeySample {
+    one_in: NonZeroU32,
 }
 
-/// The gap while sampling is off. No connection sends this many commands.
-const NEVER: usize = usize::MAX / 2;
-
-impl SamplingCountdown {
-    /// Creates a countdown whose gaps are determined by `seed`.
-    pub(crate) fn new(seed: u64) -> SamplingCountdown {
-        SamplingCountdown { gap: NEVER, one_in: 0, rng: SplitMix64::new(mix64(seed)) }
-    }
-
-    /// Advances the countdown by `commands` commands, and calls `sample` with the index of each one that is sampled.
-    #[inline]
-    pub(crate) fn advance(&mut self, commands: usize, collector: &Collector, mut sample: impl FnMut(usize)) {
-        let one_in = collector.one_in.load(Relaxed);
-        if self.one_in != one_in {
-            self.one_in = one_in;
-            self.gap = self.draw_gap();
-        }
-        while self.gap < commands {
-            sample(self.gap);
-            self.gap += 1 + self.draw_gap();
-        }
-        self.gap -= commands;
-    }
-
-    /// Draws a gap from the geometric distribution by inverse transform sampling.
-    #[cold]
-    fn draw_gap(&mut self) -> usize {
-        // Setting the lowest bit avoids the logarithm of zero.
-        let uniform = (self.rng.next_u64() | 1) as f64 / u64::MAX as f64;
-        if self.one_in == 0 {
-            NEVER
-        } else {
-            (uniform.ln() / (-1.0 / f64::from(self.one_in)).ln_1p()) as usize
-        }
+impl KeySample {
+    /// The collector repeats this test, to recognize the events of older nodes. Eviction and experiments go by the high bits of the
+    /// hash, so the sample is independent of theirs.
+    fn has(self, key_hash: u64) -> bool {
+        key_hash.is_multiple_of(self.one_in.get().into())
     }
 }
 
 impl Server {
-    /// Records the event for a sampled command that this node executed.
-    #[cold]
+    /// Records the event for a command that this node executed, if its key is in the sample.
+    #[inline(never)]
     pub(crate) fn record_access_event<A: AsRef<[u8]>>(
         &self,
+        sample: KeySample,
         tenant: TenantId,
         executed: Executed<'_, A>,
         nanos: u64,
@@ -160,6 +136,9 @@ impl Server {
         };
         let engine = &self.context.engine;
         let key_hash = engine.partitions.hash(key.as_ref());
+        if !sample.has(key_hash) {
+            return;
+        }
         let is_get = matches!(spec.id, CommandId::Get | CommandId::Getex | CommandId::Getdel);
         // A hit is a bulk string reply with a length that is not negative.
         let bulk_length = reply
@@ -186,24 +165,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sampling_rate_is_independent_of_connection_lifetime_and_pipeline_depth() {
+    fn the_sample_has_the_requested_share_of_the_keys_until_it_expires() {
         let collector = Collector::default();
-        let sampled = |one_in, connections: u64, batches: u32, depth| {
-            collector.one_in.store(one_in, Relaxed);
-            let mut count = 0u32;
-            for mut countdown in (0..connections).map(SamplingCountdown::new) {
-                (0..batches).for_each(|_| {
-                    countdown.advance(depth, &collector, |index| count += u32::from(index < depth))
-                });
-            }
-            count
-        };
-        assert_eq!((sampled(0, 10, 1_000, 10), sampled(1, 10, 10, 10)), (0, 1_000));
-        for count in
-            [sampled(1_000, 1, 1_000_000, 1), sampled(100, 100_000, 1, 1), sampled(10_000, 10, 10_000, 100)]
-        {
+        assert!(collector.sample().is_none());
+        for one_in in [1, 64, 1_000] {
+            collector.drain(one_in, 0, 0);
+            let sample = collector.sample().unwrap();
+            let hashes = (0..1_000 * u64::from(one_in)).map(predis_types::mix64);
+            let count = hashes.filter(|hash| sample.has(*hash)).count();
             assert!(count.abs_diff(1_000) < 100, "{count}");
         }
+        collector.expire(IDLE_TIMEOUT_US + 1);
+        assert!(collector.sample().is_none());
     }
 
     #[test]
