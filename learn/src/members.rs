@@ -79,12 +79,25 @@ pub struct Members {
     /// The node that replied last comes first.
     addrs: Vec<String>,
     channels: BTreeMap<String, AdminChannel>,
+    /// Whether only the seeds are asked for the members, and so get the calls that change something.
+    is_pinned: bool,
 }
 
 impl Members {
     /// Starts with the members that the node at this address lists.
     pub fn new(connector: Arc<dyn AdminConnector>, addr: String) -> Members {
-        Members { connector, addrs: vec![addr.clone()], seeds: vec![addr], channels: BTreeMap::new() }
+        Members {
+            connector,
+            addrs: vec![addr.clone()],
+            seeds: vec![addr],
+            channels: BTreeMap::new(),
+            is_pinned: false,
+        }
+    }
+
+    /// Like [`Members::new`], but never turns to another member if that node does not reply.
+    pub fn pinned_to(connector: Arc<dyn AdminConnector>, addr: String) -> Members {
+        Members { is_pinned: true, ..Members::new(connector, addr) }
     }
 
     /// Adds addresses to try if the first node does not reply.
@@ -109,7 +122,7 @@ impl Members {
                 self.channels.clear();
             }
             let mut failed = LearnError::Unreachable("no node address is known".to_owned());
-            for addr in self.addrs.clone() {
+            for addr in if self.is_pinned { &self.seeds } else { &self.addrs }.clone() {
                 match self.list_nodes(&addr).await {
                     Ok(nodes) => return Ok(nodes),
                     Err(error) => failed = error,
