@@ -42,6 +42,8 @@ pub(crate) async fn reply_to<T>(
 pub struct Nodes {
     /// The node that has listed the others.
     pub(crate) first: ModelsClient<AdminChannel>,
+    /// The connection to that node, for its other services.
+    pub(crate) first_channel: AdminChannel,
     /// Each node's connection, or the error that prevented it.
     all: BTreeMap<u64, Result<AdminChannel, String>>,
 }
@@ -147,7 +149,7 @@ impl Members {
             }
         }
         self.channels.retain(|addr, _| self.addrs.contains(addr));
-        Ok(Nodes { first: ModelsClient::new(first), all })
+        Ok(Nodes { first: ModelsClient::new(first.clone()), first_channel: first, all })
     }
 
     async fn channel(&mut self, addr: &str) -> Result<AdminChannel, String> {

@@ -2,11 +2,13 @@
 //!
 //! ```text
 //!   summaries of all nodes --enough traffic?--> samples of up to four nodes --> search, on a thread --> a model
+//!                                               access logs, if there are any ----^
 //! ```
 //! Without a replay, nothing shows that a model is better. The trainer then submits none, but an operator who asks for one gets
 //! the nodes' merged statistics.
 
 mod archive;
+mod history;
 mod samples;
 mod searches;
 
@@ -18,11 +20,13 @@ use predis_model::search::{Outcome, Ranking, Readiness, Row, Wait};
 use predis_policy::Model;
 use predis_proto::admin::{self, ListModelsRequest, ModelStatus, SearchReport, SearchRow};
 use serde::Serialize;
+use tokio::sync::oneshot;
 
 use crate::members::{Nodes, reply_to};
 use crate::merging::merge_training_stats;
 use crate::{LearnError, TrainerSettings};
 use archive::Archive;
+pub(crate) use history::AccessLogs;
 use samples::Survey;
 pub(crate) use searches::Searches;
 
@@ -133,6 +137,17 @@ impl Finding {
     }
 }
 
+/// Runs `work` on a detached thread. A runtime would wait for a blocking task when it shuts down.
+async fn on_thread<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let (sender, receiver) = oneshot::channel();
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    thread.spawn(move || drop(sender.send(work()))).map_err(|error| error.to_string())?;
+    receiver.await.map_err(|_| "its thread has panicked".to_owned())
+}
+
 /// Builds a candidate from the traffic that the nodes have sampled so far. Unlike the trainer, it does not wait for more,
 /// returns a model even if that is not better, and knows only the earlier models whose documents are in the cluster metadata.
 ///
@@ -154,7 +169,7 @@ pub fn train_now<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<
         let mut archive = Archive::default();
         archive.update(&models);
         let earlier = archive.models_of(tenant, &survey.trusted_signers);
-        match survey.search(windows, earlier, TrainerSettings::default().min_gain).await? {
+        match survey.search(windows, earlier, None, TrainerSettings::default().min_gain).await? {
             Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
             None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use predis_model::document::{Draft, sign};
+use predis_model::search::HistorySource;
 use predis_proto::admin::{
     AddModelRequest, JudgeModelsRequest, ListModelsRequest, PromoteModelRequest, RefuseModelRequest,
     RollBackModelRequest, TrainRequest, TryModelRequest,
@@ -17,7 +18,7 @@ use crate::members::{Members, Nodes, reply_to};
 use crate::metrics::TrainerMetrics;
 use crate::plan::{Plan, Snapshot, Step, TrainerSettings};
 use crate::publisher::Publisher;
-use crate::retraining::Searches;
+use crate::retraining::{AccessLogs, Searches};
 use crate::time::Time;
 
 /// How long the cluster honours the trainer lease after a renewal.
@@ -53,6 +54,13 @@ impl Trainer {
             token: 0,
             renewed_ms: None,
         }
+    }
+
+    /// Takes the historical share of the training data from these access logs, if there are any.
+    #[must_use]
+    pub fn with_access_logs(mut self, logs: Option<Arc<dyn HistorySource>>) -> Trainer {
+        self.searches.access_logs = logs.map(AccessLogs::new);
+        self
     }
 
     /// Makes the step that starts a search also wait for its result, so that a run does not depend on the machine's speed.

@@ -11,9 +11,9 @@ use predis_policy::{MissCost, Model, Settings};
 use predis_proto::admin::{
     ModelSettings, SampledTraffic, TrafficSampleReply, TrafficSampleRequest, models_client::ModelsClient,
 };
-use tokio::sync::oneshot;
 use tonic::Code;
 
+use super::{AccessLogs, on_thread};
 use crate::LearnError;
 use crate::members::reply_to;
 
@@ -91,40 +91,41 @@ impl Survey {
     }
 
     /// Fetches the samples of the nodes in `windows`, and searches them. Returns `None` if they contain too few reads.
+    /// `logs` comes with a connection on which the tenant's id can be looked up.
     pub(super) async fn search(
         self,
         windows: Vec<Window>,
         earlier: Vec<EarlierModel>,
+        logs: Option<(AccessLogs, AdminChannel)>,
         min_gain: f64,
     ) -> Result<Option<Outcome>, LearnError> {
         let mut fetches = Vec::new();
         for window in windows {
             fetches.push(self.fetch(window));
         }
-        let recordings = any_succeeded(join_all(fetches).await)?;
+        let recordings: BTreeMap<u64, Recording> =
+            any_succeeded(join_all(fetches).await)?.into_iter().collect();
+        let history = match logs {
+            Some((logs, channel)) => logs.history(channel, &self.tenant, &self.summaries, &recordings).await,
+            None => None,
+        };
         let search = Search {
-            recordings,
-            history: None,
+            recordings: recordings.into_values().collect(),
+            history,
             earlier,
             accepts_settings: self.accepts_settings,
             objective: self.objective,
             min_gain,
         };
-        // A runtime waits for its blocking tasks when it shuts down, so a search gets a detached thread instead.
-        let (sender, receiver) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("model-search".to_owned());
-        thread
-            .spawn(move || drop(sender.send(search.run())))
-            .map_err(|error| LearnError::SearchFailed(error.to_string()))?;
-        receiver.await.map_err(|_| LearnError::SearchFailed("its thread has panicked".to_owned()))
+        on_thread("model-search", move || search.run()).await.map_err(LearnError::SearchFailed)
     }
 
-    async fn fetch(&self, Window { node, accesses }: Window) -> Result<Recording, LearnError> {
+    async fn fetch(&self, Window { node, accesses }: Window) -> Result<(u64, Recording), LearnError> {
         let reply = request(self.clients[&node].clone(), &self.tenant, false).await?;
         let sample = decode(&reply.traffic.unwrap_or_default()).ok_or_else(|| {
             LearnError::SearchFailed(format!("the traffic sample of node {node} is malformed"))
         })?;
-        Ok(Recording { sample, window: accesses })
+        Ok((node, Recording { sample, window: accesses }))
     }
 }
 

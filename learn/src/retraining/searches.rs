@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::archive::Archive;
 use super::samples::Survey;
-use super::{Finding, NoReplay, Trained};
+use super::{AccessLogs, Finding, NoReplay, Trained};
 use crate::LearnError;
 use crate::members::Nodes;
 use crate::metrics::TrainerMetrics;
@@ -50,6 +50,8 @@ enum Progress {
 pub(crate) struct Searches {
     tenants: BTreeMap<String, Progress>,
     archive: Archive,
+    /// The source of the historical share of the training data.
+    pub(crate) access_logs: Option<AccessLogs>,
     /// Whether [`Searches::poll`] waits for the result of a search that it starts.
     pub(crate) is_synchronous: bool,
 }
@@ -103,7 +105,8 @@ impl Searches {
                 Readiness::Collecting => return Ok(None),
                 Readiness::Ready(windows) => {
                     let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
-                    let run = metrics.clone().measure_run(survey.search(windows, earlier, min_gain));
+                    let logs = self.access_logs.clone().map(|logs| (logs, nodes.first_channel.clone()));
+                    let run = metrics.clone().measure_run(survey.search(windows, earlier, logs, min_gain));
                     *progress = Progress::Searching(Task(tokio::spawn(run)));
                 }
             }
