@@ -32,7 +32,7 @@ ACTIONS = ADMIN_ACTIONS | {
 VIEWS = [
     *("/api/session", "/api/summary", "/api/cluster", "/api/series", "/api/roi", "/api/events", "/api/forecasts"),
     *("/api/nodes", "/api/partitions", "/api/tenants", "/api/commands", "/api/slowlog", "/api/keys/hot"),
-    *("/api/learning", "/api/incidents", "/api/rollouts", "/api/savings", "/api/savings.csv"),
+    *("/api/learning", "/api/incidents", "/api/rollouts", "/api/savings", "/api/savings.csv", "/metrics"),
 ]
 PRIVATE_VIEWS = ["/api/keys", "/api/keys/value?key=secret", "/api/audit", "/api/audit.csv"]
 
