@@ -369,9 +369,10 @@ def monitored(acme, checks):
 
         def targets():
             found = json.loads(lab.http(acme.port - 7001 + 9091, "/api/v1/targets")[1])["data"]["activeTargets"]
-            return [(one["scrapeUrl"][:6], one["health"]) for one in found]
+            return sorted((one["scrapeUrl"].partition(":")[0], one["health"]) for one in found)
 
-        lab.until("three targets are up over TLS", 60, lambda: targets() == [("https:", "up")] * 3, 1)
+        expected = [("http", "up")] * 2 + [("https", "up")] * 3
+        lab.until("the console, the trainer and, over TLS, three nodes are up", 60, lambda: targets() == expected, 1)
     finally:
         acme.deploy("--monitoring", "none")
     checks.that("prometheus" not in containers(), "Prometheus is left")

@@ -92,7 +92,8 @@ trainer:
   # Additional flags, such as --min-gain=0.5.
   extraArgs: []
 
-# prometheus: create a ServiceMonitor and a PrometheusRule, if Prometheus Operator is installed.
+# prometheus: create ServiceMonitors for the nodes, the console and the trainer, and a PrometheusRule, if Prometheus
+# Operator is installed.
 # datadog: add annotations for the agent. none: neither.
 monitoring: prometheus
 # The namespace that may scrape metrics. Clients may connect from the release's namespace and from namespaces labelled
@@ -105,7 +106,7 @@ serviceMonitor:
   interval: ""
 prometheusRule:
   enabled: true
-  # Added to the labels of the ServiceMonitor, which the rules also get.
+  # Added to the labels of the ServiceMonitors, which the rules also get.
   labels: {}
 
 # If `to` is set, `helm upgrade` moves the partitions to that group, and fails if the rollout is rolled back. Pass --wait

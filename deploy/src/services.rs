@@ -18,6 +18,9 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two reads of the trainer lease.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The job in which Prometheus scrapes the nodes.
+const NODES_JOB: &str = "predis";
+
 /// How much of an unexpected response goes into an error message.
 const MAX_QUOTED_CHARS: usize = 200;
 
@@ -143,17 +146,25 @@ async fn trainer_lease(admin: &AdminChannel) -> Result<Lease, Status> {
     }
 }
 
-/// Checks that Prometheus scrapes at least `nodes` targets, and that all of its targets are up.
-pub(crate) async fn check_prometheus(addr: &str, nodes: usize) -> Result<String, Error> {
+/// Which of Prometheus's targets must be up.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Required {
+    All,
+    /// The console and the trainer of an earlier release have no metrics port.
+    Nodes,
+}
+
+/// Checks that Prometheus scrapes at least `nodes` nodes, and that the required targets are up.
+pub(crate) async fn check_prometheus(addr: &str, nodes: usize, required: Required) -> Result<String, Error> {
     let failed = |problem: String| Error::Failed(format!("Prometheus: {problem}"));
     let response = request(addr, "GET /api/v1/targets?state=active", "", "").await;
     let response = response.map_err(|error| failed(format!("cannot reach {addr}: {error}")))?;
-    let up = count_targets(&response, nodes).map_err(failed)?;
+    let up = count_targets(&response, nodes, required).map_err(failed)?;
     Ok(format!("Prometheus: {up} of {up} targets are up at http://{addr}"))
 }
 
-/// Returns the number of targets in a reply of Prometheus's targets API, or the first problem with them.
-fn count_targets(response: &Response, nodes: usize) -> Result<usize, String> {
+/// Returns the number of required targets in a reply of Prometheus's targets API, or the first problem with them.
+fn count_targets(response: &Response, nodes: usize, required: Required) -> Result<usize, String> {
     #[derive(Deserialize)]
     struct Reply {
         data: Targets,
@@ -168,19 +179,23 @@ fn count_targets(response: &Response, nodes: usize) -> Result<usize, String> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Target {
+        scrape_pool: String,
         scrape_url: String,
         health: String,
         last_error: String,
     }
 
     let reply: Reply = serde_json::from_str(&response.body).map_err(|_| response.summary())?;
-    let targets = reply.data.active_targets;
+    let is_node = |target: &Target| target.scrape_pool == NODES_JOB;
+    let mut targets = reply.data.active_targets;
+    targets.retain(|target| required == Required::All || is_node(target));
+    let scraped_nodes = targets.iter().filter(|target| is_node(target)).count();
     match targets.iter().find(|target| target.health != "up") {
         Some(target) if target.last_error.is_empty() => {
             Err(format!("{} has not been scraped", target.scrape_url))
         }
         Some(target) => Err(format!("{} is down: {}", target.scrape_url, target.last_error)),
-        None if targets.len() < nodes => Err(format!("it has {} targets for {nodes} nodes", targets.len())),
+        None if scraped_nodes < nodes => Err(format!("it has {scraped_nodes} targets for {nodes} nodes")),
         None => Ok(targets.len()),
     }
 }
@@ -282,13 +297,31 @@ mod tests {
     #[test]
     fn every_node_must_be_a_target_that_is_up() {
         let count = |health: &str, error: &str, nodes| {
-            let target = format!(r#"{{"scrapeUrl":"https://a","health":"{health}","lastError":"{error}"}}"#);
+            let target = format!(
+                r#"{{"scrapePool":"predis","scrapeUrl":"https://a","health":"{health}","lastError":"{error}"}}"#
+            );
             let text = ok(&format!(r#"{{"data":{{"activeTargets":[{target}]}}}}"#));
-            count_targets(&Response::parse(&text).unwrap(), nodes)
+            count_targets(&Response::parse(&text).unwrap(), nodes, Required::All)
         };
         assert_eq!(count("up", "", 1), Ok(1));
         assert_eq!(count("up", "", 3).unwrap_err(), "it has 1 targets for 3 nodes");
         assert_eq!(count("unknown", "", 1).unwrap_err(), "https://a has not been scraped");
         assert_eq!(count("down", "bad certificate", 1).unwrap_err(), "https://a is down: bad certificate");
+    }
+
+    #[test]
+    fn the_trainer_must_be_up_unless_its_release_has_no_metrics() {
+        let targets = serde_json::json!({"data": {"activeTargets": [
+            {"scrapePool": "predis", "scrapeUrl": "https://a", "health": "up", "lastError": ""},
+            {"scrapePool": "predis-console", "scrapeUrl": "http://console", "health": "up", "lastError": ""},
+            {"scrapePool": "predis-trainer", "scrapeUrl": "http://trainer", "health": "down", "lastError": "refused"},
+        ]}});
+        let response = Response::parse(&ok(&targets.to_string())).unwrap();
+        assert_eq!(
+            count_targets(&response, 1, Required::All).unwrap_err(),
+            "http://trainer is down: refused"
+        );
+        assert_eq!(count_targets(&response, 1, Required::Nodes), Ok(1));
+        assert_eq!(count_targets(&response, 2, Required::Nodes).unwrap_err(), "it has 1 targets for 2 nodes");
     }
 }

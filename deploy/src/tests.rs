@@ -221,6 +221,21 @@ fn a_new_node_is_certified_mapped_and_scraped() {
 }
 
 #[test]
+fn the_trainer_is_monitored_only_if_there_is_one() {
+    let fixture = Fixture::new();
+    for trainer in [true, false] {
+        fixture.deploy(&Spec { trainer, monitoring: Monitoring::Prometheus, ..docker_spec() }, false);
+        let scraped = fixture.read("monitoring/prometheus.yml");
+        assert!(scraped.contains("console:9090"));
+        assert_eq!(scraped.contains("trainer:9090"), trainer);
+        let alerts = fixture.read("monitoring/alerts.yml");
+        assert_eq!(alerts.contains("PredisTrainerDown"), trainer);
+        let all_alerts = include_str!("../../ops/monitoring/alerts.yml").matches("- alert:").count();
+        assert_eq!(alerts.matches("- alert:").count(), all_alerts - usize::from(!trainer));
+    }
+}
+
+#[test]
 fn the_customers_ops_toml_survives_the_next_run() {
     let fixture = Fixture::new();
     fixture.deploy(&docker_spec(), false);

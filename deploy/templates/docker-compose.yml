@@ -72,6 +72,7 @@ services:
       # An older image ignores these variables, but would reject the flags.
       PREDIS_ADDRESS_MAP: /addresses.txt
       PREDIS_CLUSTER_NAME: "{{ name }}"
+      PREDIS_CONSOLE_METRICS: 0.0.0.0:9090
     ports: ["127.0.0.1:{{ ports.console }}:8889"]
     volumes:
       - ./certs/ca.crt:/ca.crt:ro
@@ -89,7 +90,8 @@ services:
     healthcheck: {disable: true}
     command: trainer --addr blue-1:7379 --tls-authority /ca.crt --token-file /tokens/trainer.token --key /trainer/signing.key
     environment:
-      # An older image ignores this variable, but would reject the flag.
+      # An older image ignores these variables, but would reject the flags.
+      PREDIS_TRAINER_METRICS: 0.0.0.0:9090
       PREDIS_SEEDS: "{% for node in groups[0].nodes %}{{ node.name }}:7379{{ "" if loop.last else "," }}{% endfor %}"
     volumes:
       - ./certs/ca.crt:/ca.crt:ro

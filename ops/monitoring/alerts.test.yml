@@ -256,3 +256,64 @@ tests:
             exp_annotations: {summary: "The home region has lost its partitions: restart its nodes, or run predis ctl cluster recover"}
       - {alertname: PredisHomeRegionLost, eval_time: 11m, exp_alerts: *home_lost}
       - {alertname: PredisHomeRegionLost, eval_time: 14m}
+
+  - name: the trainer and the console fail their scrapes, restart briefly, or have never started
+    interval: 1m
+    input_series:
+      - {series: 'predis_build_info{job="predis", version="0.2.2"}', values: 1x40}
+      - {series: 'up{job="predis-trainer", instance="trainer"}', values: 1x4 0x1 1x2 0x9 1x20}
+      - {series: 'predis_trainer_build_info{job="predis-trainer", instance="trainer"}', values: 1x4 stale _ 1x2 stale _x9 1x20}
+      - {series: 'up{job="predis-console", instance="console"}', values: 0x2000}
+    alert_rule_test:
+      - {alertname: PredisTrainerDown, eval_time: 6m}
+      - {alertname: PredisTrainerDown, eval_time: 12m}
+      - alertname: PredisTrainerDown
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: predis-trainer}
+            exp_annotations: {summary: "No trainer can be scraped: models may be neither retrained nor rolled back"}
+      - {alertname: PredisTrainerDown, eval_time: 20m}
+      - {alertname: PredisConsoleDown, eval_time: 2m}
+      - alertname: PredisConsoleDown
+        eval_time: 3m
+        exp_alerts: &console_down
+          - exp_labels: {severity: warning, job: predis-console}
+            exp_annotations: {summary: "The console cannot be scraped: incidents, remediation and exports may have stopped"}
+      - {alertname: PredisConsoleDown, eval_time: 30h, exp_alerts: *console_down}
+
+  - name: the pods of one deployment vanish, another replaces its trainer and loses a standby, and a third has neither
+    interval: 1m
+    input_series:
+      - {series: 'predis_build_info{job="predis", namespace="neither", version="0.2.2"}', values: 1x40}
+      - {series: 'up{job="predis-trainer", namespace="gone", instance="a"}', values: 1x9 stale}
+      - {series: 'predis_trainer_build_info{job="predis-trainer", namespace="gone", instance="a"}', values: 1x9 stale}
+      - {series: 'up{job="predis-console", namespace="gone", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_console_build_info{job="predis-console", namespace="gone", instance="b"}', values: 1x9 stale}
+      - {series: 'predis_trainer_build_info{job="predis-trainer", namespace="replaced", instance="c"}', values: 1x9 stale}
+      - {series: 'predis_trainer_build_info{job="predis-trainer", namespace="replaced", instance="d"}', values: _x11 1x30}
+      - {series: 'up{job="predis-trainer", namespace="replaced", instance="standby"}', values: 0x40}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PredisConsoleDown", namespace="gone"}', value: 1}
+          - {labels: '{alertname="PredisTrainerDown", namespace="gone"}', value: 1}
+
+  - name: an earlier release has no metrics ports, which hides no outage of a later one
+    interval: 1m
+    input_series:
+      - {series: 'predis_build_info{job="predis", namespace="older", version="0.2.0"}', values: 1x40}
+      - {series: 'up{job="predis-trainer", namespace="older"}', values: 0x40}
+      - {series: 'up{job="predis-console", namespace="older"}', values: 0x40}
+      - {series: 'predis_build_info{job="predis", namespace="mixed", version="0.1.0"}', values: 1x40}
+      - {series: 'up{job="predis-console", namespace="mixed"}', values: 1x9 0x30}
+      - {series: 'predis_console_build_info{job="predis-console", namespace="mixed"}', values: 1x9 stale}
+      - {series: 'predis_build_info{job="predis", namespace="newer", version="0.2.10"}', values: 1x40}
+      - {series: 'up{job="predis-trainer", namespace="newer"}', values: 0x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="PredisConsoleDown", namespace="mixed"}', value: 1}
+          - {labels: '{alertname="PredisTrainerDown", namespace="newer"}', value: 1}

@@ -137,3 +137,32 @@ groups:
         for: 0s
         labels: {severity: warning}
         annotations: {summary: "Model {{ $labels.model }} of tenant {{ $labels.tenant }} was rolled back"}
+  # The console and the trainer have a group each, which a deployment without them leaves out. The trainer's must be the last.
+  # One that has left service discovery is remembered for a day. Before 0.2.2, neither has a metrics port, so a target that
+  # has never replied does not count beside nodes of those releases.
+  - name: predis-console
+    interval: 15s
+    rules:
+      - alert: PredisConsoleDown
+        expr: >-
+          group by (job, namespace, service) (
+            last_over_time(predis_console_build_info{job="predis-console"}[1d])
+            or up{job="predis-console"}
+            unless on (namespace) last_over_time(predis_build_info{job=~".*", version=~"0[.]1[.].*|0[.]2[.][01]"}[1h])
+          ) unless on (job, namespace, service) predis_console_build_info{job="predis-console"}
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "The console cannot be scraped: incidents, remediation and exports may have stopped"}
+  - name: predis-trainer
+    interval: 15s
+    rules:
+      - alert: PredisTrainerDown
+        expr: >-
+          group by (job, namespace, service) (
+            last_over_time(predis_trainer_build_info{job="predis-trainer"}[1d])
+            or up{job="predis-trainer"}
+            unless on (namespace) last_over_time(predis_build_info{job=~".*", version=~"0[.]1[.].*|0[.]2[.][01]"}[1h])
+          ) unless on (job, namespace, service) predis_trainer_build_info{job="predis-trainer"}
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "No trainer can be scraped: models may be neither retrained nor rolled back"}

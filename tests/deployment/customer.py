@@ -20,7 +20,7 @@ from harness.tools import require_program
 
 FIRST_IMAGE = "predis-demonstration:1"
 NODES = ["blue-1", "blue-2", "blue-3"]
-ALL_TARGETS_UP = {f"{node}:9090": "up" for node in NODES}
+ALL_TARGETS_UP = {f"{service}:9090": "up" for service in [*NODES, "console", "trainer"]}
 # `predis ctl models status` has a row for each node that has replied.
 EVERY_NODE = r"(?s)(\n\d+ +default +\w+ .*){3}"
 

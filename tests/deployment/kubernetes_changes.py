@@ -108,7 +108,8 @@ def check_rules_see_only_this_deployment():
     selectors = re.findall(r"\b(?:up|predis_\w+)\b(?:\{[^}]*\})?", expressions)
     assert selectors
     for selector in selectors:
-        assert f'namespace="{NAME}", service="predis-nodes"' in selector
+        service = re.search(r'job="predis-(console|trainer)"', selector)
+        assert f'namespace="{NAME}", service="predis-{service[1] if service else "nodes"}"' in selector
 
 
 def install_prometheus():

@@ -94,3 +94,9 @@ Secret is found at all, and none counts as missing.
 {{- define "predis.secretVersion" -}}
 {{- (lookup "v1" "Secret" .root.Release.Namespace .name).data | toJson | sha256sum | quote }}
 {{- end }}
+
+{{/* The pod annotation that has Datadog's agent scrape the console or the trainer. The argument is the container's name. */}}
+{{- define "predis.datadogCheck" -}}
+ad.datadoghq.com/{{ . }}.checks: >-
+  {"openmetrics": {"instances": [{"openmetrics_endpoint": "http://%%host%%:9090/metrics", "metrics": ["predis_.*"]}]}}
+{{- end }}

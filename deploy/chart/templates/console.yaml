@@ -16,8 +16,9 @@ spec:
   selector: {{- $labels | nindent 4 }}
   ports:
     - {name: {{ if .tlsSecret }}https{{ else }}http{{ end }}, port: 8889}
+    - {name: metrics, port: 9090}
 ---
-# Adds to the release's policy, under which only `kubectl port-forward` reaches the console.
+# Adds to the release's policy, under which only `kubectl port-forward` reaches the console, and scrapers its metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -67,6 +68,9 @@ spec:
       annotations:
         predis/secret-version: {{ include "predis.secretVersion" $tokenSecret }}
         predis/config-version: {{ .config | default "" | sha256sum | quote }}
+        {{- if eq $.Values.monitoring "datadog" }}
+        {{- include "predis.datadogCheck" "console" | nindent 8 }}
+        {{- end }}
     spec:
       {{- include "predis.pod" $ | nindent 6 }}
       {{- with .serviceAccountName }}
@@ -93,14 +97,15 @@ spec:
             {{- if .config }}
             - --config=/config/ops.toml
             {{- end }}
-          {{- with .env }}
           env:
-            {{- range $variable, $value := . }}
+            # An older image ignores this variable, but would reject the flag.
+            - {name: PREDIS_CONSOLE_METRICS, value: "0.0.0.0:9090"}
+            {{- range $variable, $value := .env }}
             - {name: {{ $variable | quote }}, value: {{ replace "$" "$$" $value | quote }}}
             {{- end }}
-          {{- end }}
           ports:
             - {name: console, containerPort: 8889}
+            - {name: metrics, containerPort: 9090}
           # The probes do not depend on the cluster, because the console matters most while the cluster is down.
           startupProbe: {tcpSocket: {port: console}, periodSeconds: 2, failureThreshold: 150}
           livenessProbe: {tcpSocket: {port: console}, timeoutSeconds: 5}

@@ -24,13 +24,48 @@ spec:
         serverName: member.predis.internal
         ca:
           secret: {name: {{ .Values.tlsSecret | quote }}, key: ca.crt}
+{{- $services := list }}
+{{- range list "console" "trainer" }}
+{{- if dig . "enabled" false $.Values.AsMap }}
+{{- $services = append $services . }}
+{{- end }}
+{{- end }}
+{{- range $services }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ $.Release.Name }}-{{ . }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  # The alert rules expect job="predis-{{ . }}".
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: predis-{{ . }}
+      app.kubernetes.io/instance: {{ $.Release.Name | quote }}
+  endpoints:
+    - port: metrics
+      {{- with $monitor.interval }}
+      interval: {{ . }}
+      {{- end }}
+{{- end }}
 {{- if $rule.enabled }}
 {{- /* Deployments share a Prometheus. Unscoped rules would fire once for each, and one's metrics would hide another's outage. */}}
 {{- $scope := printf `job="predis", namespace=%q, service="%s-nodes"` .Release.Namespace .Release.Name }}
 {{- $alerts := .Files.Get "alerts.yml" | fromYaml }}
-{{- range $alerts.groups }}
+{{- $groups := list }}
+{{- range $group := $alerts.groups }}
+{{- /* The group of a disabled console or trainer is left out, because it would take the removal for an outage. */}}
+{{- $service := trimPrefix "predis-" .name }}
+{{- if or (eq .name "predis") (has $service $services) }}
+{{- $job := printf `job="predis-%s"` $service }}
+{{- $serviceScope := printf `%s, namespace=%q, service="%s-%s"` $job $.Release.Namespace $.Release.Name $service }}
 {{- range .rules }}
-{{- $_ := set . "expr" (.expr | replace `job="predis"` $scope | replace `job=~".*"` $scope) }}
+{{- $_ := set . "expr" (.expr | replace $job $serviceScope | replace `job="predis"` $scope | replace `job=~".*"` $scope) }}
+{{- end }}
+{{- $groups = append $groups $group }}
 {{- end }}
 {{- end }}
 ---
@@ -40,6 +75,7 @@ metadata:
   name: {{ .Release.Name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ merge (dict) ($rule.labels | default dict) $labels | toJson }}
-spec: {{- toYaml $alerts | nindent 2 }}
+spec:
+  groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}
 {{- end }}

@@ -30,7 +30,8 @@ spec:
     - {name: tcp-proxy, port: 6380}
     - {name: tcp-grpc, port: 7379}
 ---
-# This policy applies to all pods of the release, so it also lets the console and the trainer reach the nodes.
+# This policy applies to all pods of the release, so it also lets the console and the trainer reach the nodes, and
+# scrapers reach their metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -11,7 +11,7 @@ use crate::{
         published_ports,
     },
     secrets::Secrets,
-    services,
+    services::{self, Required},
     spec::{Monitoring, Spec},
     tool::Tool,
 };
@@ -199,7 +199,10 @@ impl Docker<'_> {
         }
         if spec.monitoring == Monitoring::Prometheus {
             let prometheus = format!("127.0.0.1:{}", ports.prometheus);
-            let check_prometheus = async || services::check_prometheus(&prometheus, node_count).await;
+            let help = self.docker(&format!("run --rm --network none {} ops --help", spec.blue.image))?;
+            let required = if help.contains("--metrics") { Required::All } else { Required::Nodes };
+            let check_prometheus =
+                async || services::check_prometheus(&prometheus, node_count, required).await;
             checks.push(self.await_service("prometheus", check_prometheus).await?);
             let grafana = format!("127.0.0.1:{}", ports.grafana);
             let check_grafana = async || services::check_grafana(&grafana, &secrets.grafana_password).await;

@@ -119,6 +119,7 @@ pub(super) fn render(files: &mut Files<'_>) -> Result<(), Error> {
     files.add_editable(OPS_TOML, &format!("{OPS_TOML_HEADER}{DEFAULT_OPS_TOML}"), Reader::Container);
     files.add_editable("console/console.env", CONSOLE_ENV, Reader::Container);
     files.set("ports", ServicePorts::of(spec));
+    files.set("monitored_services", if spec.trainer { &["console", "trainer"][..] } else { &["console"] });
     files.add_templates(COMPOSE)?;
     if spec.blue.gpu_options.is_some() {
         files.add_templates(CONSUMERS)?;

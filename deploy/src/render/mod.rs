@@ -40,10 +40,12 @@ const SHOP: Texts = embedded!(
     "../examples/": "shop/__main__.py", "shop/database.py", "shop/pages.py", "shop/service.py", "shop/shoppers.py"
 );
 const PROMETHEUS: Texts = embedded!("templates/": "monitoring/prometheus.yml");
-const ALERTS_AND_DASHBOARD: Texts = &[
-    ("monitoring/alerts.yml", include_str!("../../../ops/monitoring/alerts.yml")),
-    ("grafana/dashboards/predis.json", include_str!("../../../ops/monitoring/dashboard.json")),
-];
+const DASHBOARD: Texts =
+    &[("grafana/dashboards/predis.json", include_str!("../../../ops/monitoring/dashboard.json"))];
+const ALERTS: &str = include_str!("../../../ops/monitoring/alerts.yml");
+
+/// The first line of the last group of [`ALERTS`].
+const TRAINER_ALERTS: &str = "  - name: predis-trainer\n";
 
 /// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,6 +229,11 @@ pub(crate) fn environment(escape: AutoEscape) -> Environment<'static> {
     environment
 }
 
+/// Returns the alert rules. Those of the trainer would take its removal for an outage, so they are removed with it.
+fn alert_rules(spec: &Spec) -> &'static str {
+    ALERTS.split_once(TRAINER_ALERTS).filter(|_| !spec.trainer).map_or(ALERTS, |(others, _)| others)
+}
+
 /// Returns all files of a deployment. `deployment.json` comes last, so a folder that has it is complete.
 ///
 /// # Errors
@@ -236,7 +243,8 @@ pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
     files.add_secrets();
     files.add_texts(SHOP);
     if spec.monitoring == Monitoring::Prometheus {
-        files.add_texts(ALERTS_AND_DASHBOARD);
+        files.add("monitoring/alerts.yml", alert_rules(spec), Reader::Any);
+        files.add_texts(DASHBOARD);
     }
     match spec.kind {
         Kind::Docker => docker::render(&mut files)?,

@@ -7,3 +7,8 @@ instances:
     tls_use_host_header: true
     tls_ca_cert: /certs/ca.crt
 {% endfor %}
+{% for service in monitored_services %}
+  - openmetrics_endpoint: http://{{ service }}:9090/metrics
+    metrics: [predis_.*]
+    tags: ["customer:{{ spec.customer }}", "service:predis-{{ service }}"]
+{% endfor %}

@@ -15,3 +15,9 @@ scrape_configs:
     file_sd_configs:
       - {files: [targets.json], refresh_interval: 10s}
     {% endif %}
+{% if spec.kind == "docker" %}
+{% for service in monitored_services %}
+  - job_name: predis-{{ service }}
+    static_configs: [{targets: ["{{ service }}:9090"]}]
+{% endfor %}
+{% endif %}
