@@ -201,6 +201,15 @@ pub fn key_of_seed(seed: u64) -> Vec<u8> {
     [&head[..], &seed.to_le_bytes().repeat(4)].concat()
 }
 
+/// Returns the public key of a PKCS#8 private key, as [`Document::signer`] has it.
+///
+/// # Errors
+/// [`Unusable::BadKey`].
+pub fn signer_of(key: &[u8]) -> Result<String, Unusable> {
+    let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key).map_err(|_| Unusable::BadKey)?;
+    Ok(HEXLOWER.encode(key.public_key().as_ref()))
+}
+
 /// Serializes a model and signs it with a PKCS#8 private key.
 ///
 /// # Errors

@@ -6,7 +6,8 @@
 //! Each segment begins with a snapshot of what the policy had learned by then, so a replay can start where the node was.
 //! An access is a hash, a size, a miss cost and two times; no key or value is stored.
 //!
-//! Nothing is recorded until the cache has been full, and memory is allocated only as accesses arrive. A tenant's sample
+//! There is no sample until the cache has been full. The accesses that fill it are kept too, because a replay would otherwise
+//! spend the first minutes of traffic on filling its own cache. Memory is allocated only as accesses arrive. A tenant's sample
 //! takes at most 1.4 MB with a small cache, and 4.1 MB with a large one.
 
 use std::collections::VecDeque;
@@ -26,6 +27,9 @@ const MAX_CAPACITY: usize = 12 * SEGMENT_ACCESSES;
 
 /// The number of short segments that a sample may have in addition to the full ones that its capacity allows.
 const SPARE_SEGMENTS: usize = 2;
+
+/// Recording begins when the cache uses this fraction of its budget, so a cache that stays nearly empty has no sample to pay for.
+const START_DIVISOR: u64 = 8;
 
 /// A stated cost amends its key's last access, if that is among this many recent ones.
 const AMENDED_ACCESSES: usize = 256;
@@ -69,9 +73,9 @@ pub struct Access {
 pub struct Summary {
     /// The number of accesses in the sample.
     pub accesses: u64,
-    /// The number of accesses that were ever recorded.
+    /// The number of accesses that were recorded since the cache was first full.
     pub total_accesses: u64,
-    /// The number of accesses that were recorded after the latest drift, if there was one.
+    /// The number of accesses that were recorded after the latest drift. Becoming full counts as one.
     pub accesses_since_drift: Option<u64>,
     /// The number of sampled keys that fit into the budget.
     pub entries: u64,
@@ -155,14 +159,17 @@ impl Default for Recorder {
 impl Recorder {
     /// Records an access before `cache`, the shadow cache of the tenant's policy, sees it.
     pub(crate) fn record(&mut self, hash: u64, seen: &SampledAccess, now_ms: u64, cache: &Miniature) {
-        // Only `learned` takes models, and no model makes a difference to a cache that has never been full.
-        if cache.pool().kind() != PolicyKind::Learned || self.total_accesses == 0 && cache.evictions() == 0 {
+        let pool = cache.pool();
+        let has_been_full = self.total_accesses > 0 || cache.evictions() > 0;
+        let is_filling = !self.segments.is_empty() || pool.used() >= pool.budget() / START_DIVISOR;
+        // Only `learned` takes models.
+        if pool.kind() != PolicyKind::Learned || !(has_been_full || is_filling) {
             return;
         }
-        self.budget = cache.pool().budget();
+        self.budget = pool.budget();
         let now_s = now_ms / 1_000;
         if !self.segments.back().is_some_and(|segment| segment.has_room(now_s)) {
-            self.begin_segment(now_s, cache.pool());
+            self.begin_segment(now_s, pool);
         }
         let Some(segment) = self.segments.back_mut() else { return };
         let ttl_s = seen.expire_at_ms.map_or(0, |at_ms| at_ms.div_ceil(1_000).saturating_sub(now_s).max(1));
@@ -175,6 +182,13 @@ impl Recorder {
             offset_s: now_s.saturating_sub(segment.began_s) as u16,
             ttl_s: u16::try_from(ttl_s).unwrap_or(0),
         });
+        // No model makes a difference until the cache is full, so the earlier accesses only warm a replay up.
+        if !has_been_full {
+            return;
+        }
+        if self.total_accesses == 0 {
+            self.mark_drift();
+        }
         self.total_accesses += 1;
         if let Some(accesses) = &mut self.accesses_since_drift {
             *accesses += 1;
@@ -253,16 +267,16 @@ impl Recorder {
     /// Returns the size of the sample.
     pub fn summary(&self) -> Summary {
         Summary {
-            accesses: self.accesses() as u64,
+            accesses: if self.total_accesses > 0 { self.accesses() as u64 } else { 0 },
             total_accesses: self.total_accesses,
             accesses_since_drift: self.accesses_since_drift,
             entries: self.entries as u64,
         }
     }
 
-    /// Returns a copy of the sample, or `None` if nothing has been recorded.
+    /// Returns a copy of the sample, or `None` if there is none yet.
     pub fn to_sample(&self) -> Option<Sample> {
-        let oldest = self.segments.front()?;
+        let oldest = self.segments.front().filter(|_| self.total_accesses > 0)?;
         let mut accesses = Vec::with_capacity(self.accesses());
         for segment in &self.segments {
             let began_s = u32::try_from(segment.began_s.saturating_sub(oldest.began_s)).unwrap_or(u32::MAX);
@@ -308,13 +322,24 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_recorded_for_a_cache_that_has_room_or_takes_no_models() {
+    fn there_is_no_sample_for_a_cache_that_has_room_or_takes_no_models() {
         for cache in [cache(PolicyKind::Learned, 10, 10), cache(PolicyKind::Lru, 10, 20)] {
             let mut recorder = Recorder::default();
             record_keys(&mut recorder, &cache, 0..100);
             assert_eq!(recorder.summary(), Summary::default());
             assert!(recorder.to_sample().is_none());
         }
+    }
+
+    #[test]
+    fn the_accesses_that_fill_the_cache_precede_the_present_workload() {
+        let mut recorder = Recorder::default();
+        record_keys(&mut recorder, &cache(PolicyKind::Learned, 80, 9), 0..100);
+        record_keys(&mut recorder, &cache(PolicyKind::Learned, 80, 10), 100..300);
+        record_keys(&mut recorder, &cache(PolicyKind::Learned, 80, 90), 300..350);
+        let expected =
+            Summary { accesses: 250, total_accesses: 50, accesses_since_drift: Some(50), entries: 0 };
+        assert_eq!(recorder.summary(), expected);
     }
 
     #[test]

@@ -187,8 +187,16 @@ impl Search {
     /// Runs the search, which takes up to several seconds. Returns `None` if the samples have too few reads to train a model
     /// and to score it.
     pub fn run(&self) -> Option<Outcome> {
-        let replays: Vec<Replay<'_>> =
-            self.recordings.iter().map(|recording| Replay::prepare(recording, self.objective)).collect();
+        self.run_paced(&|| {})
+    }
+
+    /// Like [`Search::run`], but calls `pause` after every few hundred accesses, so that the caller can let other work run.
+    pub fn run_paced(&self, pause: &dyn Fn()) -> Option<Outcome> {
+        let replays: Vec<Replay<'_>> = self
+            .recordings
+            .iter()
+            .map(|recording| Replay::prepare(recording, self.objective, pause))
+            .collect();
         let reads: Reads = replays.iter().map(|replay| replay.reads).sum();
         if reads.count < MIN_SCORED_READS {
             return None;

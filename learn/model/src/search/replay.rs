@@ -9,6 +9,9 @@ use crate::comparison::{Objective, Reads};
 use crate::miniature::Miniature;
 use crate::sample::Access;
 
+/// The number of accesses between two pauses.
+const BURST_ACCESSES: usize = 512;
+
 /// A table and the number of reuse intervals behind it.
 pub(super) struct Statistics {
     pub(super) model: Model,
@@ -39,6 +42,7 @@ pub(super) struct Replay<'a> {
     pub(super) fresh: Stages,
     /// What the control has learned.
     pub(super) current: Stages,
+    pause: &'a dyn Fn(),
 }
 
 /// Returns true for a read that counts. Finding an index key is worth nothing without its result.
@@ -56,8 +60,13 @@ fn send(cache: &mut Miniature, access: &Access) -> bool {
     cache.see(access.hash, &seen, now_ms).is_some() && is_read(access)
 }
 
-fn play(cache: &mut Miniature, accesses: &[Access]) {
-    for access in accesses {
+/// Returns the accesses in order, and calls `pause` before each burst of them.
+fn paced<'a>(accesses: &'a [Access], pause: &dyn Fn()) -> impl Iterator<Item = &'a Access> {
+    accesses.chunks(BURST_ACCESSES).inspect(|_| pause()).flatten()
+}
+
+fn play(cache: &mut Miniature, accesses: &[Access], pause: &dyn Fn()) {
+    for access in paced(accesses, pause) {
         send(cache, access);
     }
 }
@@ -72,8 +81,8 @@ fn total<'a>(reads: impl Iterator<Item = &'a Access>, typical_cost_us: u64) -> R
 }
 
 /// Sends accesses to a cache, and returns the reads that hit.
-fn score(cache: &mut Miniature, accesses: &[Access], typical_cost_us: u64) -> Reads {
-    total(accesses.iter().filter(|access| send(cache, access)), typical_cost_us)
+fn score(cache: &mut Miniature, accesses: &[Access], typical_cost_us: u64, pause: &dyn Fn()) -> Reads {
+    total(paced(accesses, pause).filter(|access| send(cache, access)), typical_cost_us)
 }
 
 /// Returns what `cache` has counted, without the model that it started from.
@@ -90,8 +99,8 @@ fn learned(cache: &Miniature) -> Option<Statistics> {
     Some(Statistics { intervals, model })
 }
 
-impl Replay<'_> {
-    pub(super) fn prepare(recording: &Recording, objective: Objective) -> Replay<'_> {
+impl<'a> Replay<'a> {
+    pub(super) fn prepare(recording: &'a Recording, objective: Objective, pause: &'a dyn Fn()) -> Replay<'a> {
         let sample = &recording.sample;
         let (warm_up, training, later) = recording.parts();
         let earlier = &sample.accesses[..warm_up.len() + training.len()];
@@ -103,25 +112,25 @@ impl Replay<'_> {
         if let Some(snapshot) = &sample.snapshot {
             cache.pool().reset_to_model(Arc::new(snapshot.clone()), false);
         }
-        play(&mut cache, warm_up);
+        play(&mut cache, warm_up, pause);
 
         let mut counter = cache.fork();
         counter.pool().begin_training();
-        play(&mut counter, training);
+        play(&mut counter, training, pause);
         let fresh_at_split = counted(&counter);
-        play(&mut counter, later);
+        play(&mut counter, later, pause);
 
-        play(&mut cache, training);
+        play(&mut cache, training, pause);
         let (settling, scored) = later.split_at(cache.len().min(later.len() / 4));
         // A copy forgets the keys that were evicted, so the control must be a copy too.
         let mut control = cache.fork();
-        play(&mut control, settling);
+        play(&mut control, settling, pause);
         let reads = || scored.iter().filter(|access| is_read(access));
         // A read without a cost is the first of its key, so it is like the other misses and not like the popular keys.
         let known =
             total(reads().filter(|read| read.kind == AccessKind::Missed && read.miss_cost.is_known()), 0);
         let typical_cost_us = known.cost_us / known.count.max(1);
-        let control_hits = score(&mut control, scored, typical_cost_us);
+        let control_hits = score(&mut control, scored, typical_cost_us, pause);
 
         Replay {
             earlier,
@@ -133,6 +142,7 @@ impl Replay<'_> {
             fresh: Stages { at_split: fresh_at_split, at_end: counted(&counter) },
             current: Stages { at_split: learned(&cache), at_end: learned(&control) },
             cache,
+            pause,
         }
     }
 
@@ -140,15 +150,15 @@ impl Replay<'_> {
     pub(super) fn hits_with(&self, model: &Arc<Model>) -> Reads {
         let mut cache = self.cache.fork();
         cache.pool().reset_to_model(model.clone(), false);
-        play(&mut cache, self.settling);
-        score(&mut cache, self.scored, self.typical_cost_us)
+        play(&mut cache, self.settling, self.pause);
+        score(&mut cache, self.scored, self.typical_cost_us, self.pause)
     }
 
     /// Returns the hits in the scored part of a conventional policy that has seen the whole sample.
     pub(super) fn hits_of_policy(&self, policy: PolicyKind) -> Reads {
         let mut cache = Miniature::new(policy, self.cache.pool().budget());
-        play(&mut cache, self.earlier);
-        play(&mut cache, self.settling);
-        score(&mut cache, self.scored, self.typical_cost_us)
+        play(&mut cache, self.earlier, self.pause);
+        play(&mut cache, self.settling, self.pause);
+        score(&mut cache, self.scored, self.typical_cost_us, self.pause)
     }
 }

@@ -111,7 +111,7 @@ fn an_earlier_model_wins_when_its_workload_returns() {
 #[test]
 fn the_frozen_tables_score_like_the_policies_that_they_are_named_after() {
     let recording = recording(skewed(60_000), None);
-    let replay = Replay::prepare(&recording, Objective::Hits);
+    let replay = Replay::prepare(&recording, Objective::Hits, &|| {});
     let ratio = |hits: Reads| hits.count as f64 / replay.reads.count as f64;
     let lru = ratio(replay.hits_of_policy(PolicyKind::Lru));
     let lfu = ratio(replay.hits_of_policy(PolicyKind::Lfu));
@@ -127,7 +127,7 @@ fn the_frozen_tables_score_like_the_policies_that_they_are_named_after() {
 fn a_cache_overrules_a_light_table_but_not_a_heavy_or_frozen_one() {
     // LRU has no hits on a loop that is larger than the cache.
     let recording = recording((0..60_000).map(|read| read % 1_500), None);
-    let replay = Replay::prepare(&recording, Objective::Hits);
+    let replay = Replay::prepare(&recording, Objective::Hits, &|| {});
     let hit_ratio = |weight, is_frozen| {
         let model = Model::lru().with_settings(Settings { weight, is_frozen, ..Settings::DEFAULT });
         replay.hits_with(&Arc::new(model)).count as f64 / replay.reads.count as f64
@@ -216,6 +216,7 @@ fn an_expired_key_is_no_hit() {
         Replay::prepare(
             &Recording { sample: Sample { budget: 10, snapshot: None, accesses }, window: 2 },
             Objective::Hits,
+            &|| {},
         )
         .control_hits
         .count

@@ -8,11 +8,21 @@ use crate::sample::Summary;
 /// The maximum number of samples in a search. Keys are spread by hash, so further nodes would only repeat them.
 const MAX_NODES: usize = 4;
 
-/// The minimum number of accesses in all windows together.
-const MIN_ACCESSES: u64 = 40_000;
+/// The least traffic that a search needs.
+#[derive(Clone, Copy, Debug)]
+struct Minimum {
+    /// The accesses in all windows together.
+    accesses: u64,
+    /// The accesses for each entry of the replayed caches.
+    accesses_per_entry: u64,
+}
 
-/// The minimum number of accesses for each entry of the replayed caches. With fewer, their contents hardly turn over.
-const MIN_ACCESSES_PER_ENTRY: u64 = 8;
+/// With less, the contents of the replayed caches hardly turn over, and small gains do not show.
+const THOROUGH: Minimum = Minimum { accesses: 40_000, accesses_per_entry: 8 };
+
+/// Enough to find a large gain, such as that of weighing miss costs. A search only proposes a model, so a short one cannot
+/// weaken the experiment that decides on it.
+const EARLY: Minimum = Minimum { accesses: 12_000, accesses_per_entry: 2 };
 
 /// Drift is detected no earlier than this many accesses after the workload has changed.
 const DETECTION_LAG: u64 = 3_000;
@@ -38,13 +48,25 @@ pub enum Readiness {
 }
 
 /// The wait for enough traffic, from the moment at which a tenant is due for retraining.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Wait {
+    minimum: Minimum,
     /// Each node's [`Summary::total_accesses`] when it was first polled.
     first_totals: BTreeMap<u64, u64>,
 }
 
+impl Default for Wait {
+    fn default() -> Wait {
+        Wait { minimum: THOROUGH, first_totals: BTreeMap::new() }
+    }
+}
+
 impl Wait {
+    /// Returns a shorter wait, for a tenant's first model.
+    pub fn early() -> Wait {
+        Wait { minimum: EARLY, ..Wait::default() }
+    }
+
     /// Evaluates the latest summaries, by node.
     pub fn poll(&mut self, summaries: &BTreeMap<u64, Summary>) -> Readiness {
         if summaries.values().all(|summary| summary.total_accesses == 0) {
@@ -52,6 +74,7 @@ impl Wait {
         }
         // A drift that one node has detected has happened on the others too.
         let since_drift = summaries.values().filter_map(|summary| summary.accesses_since_drift).min();
+        let minimum = self.minimum;
         let mut windows = Vec::new();
         for (&node, summary) in summaries {
             let first_total = self.first_totals.entry(node).or_insert(summary.total_accesses);
@@ -63,7 +86,7 @@ impl Wait {
                 since_drift.map_or(u64::MAX, |since| since.max(waited).saturating_add(DETECTION_LAG));
             let accesses = recent.min(summary.accesses);
             // A node that gets little traffic is left out, so that it does not hold up the others.
-            if accesses > 0 && accesses >= summary.entries.saturating_mul(MIN_ACCESSES_PER_ENTRY / 2) {
+            if accesses > 0 && accesses >= summary.entries.saturating_mul(minimum.accesses_per_entry / 2) {
                 windows.push(Window { node, accesses });
             }
         }
@@ -71,7 +94,7 @@ impl Wait {
         windows.truncate(MAX_NODES);
         let accesses: u64 = windows.iter().map(|window| window.accesses).sum();
         let entries: u64 = windows.iter().map(|window| summaries[&window.node].entries).sum();
-        if accesses >= MIN_ACCESSES.max(entries.saturating_mul(MIN_ACCESSES_PER_ENTRY)) {
+        if accesses >= minimum.accesses.max(entries.saturating_mul(minimum.accesses_per_entry)) {
             Readiness::Ready(windows)
         } else {
             Readiness::Collecting
@@ -114,6 +137,15 @@ mod tests {
             ready(&[20_000, 20_000]),
             "a late trainer need not wait"
         );
+    }
+
+    #[test]
+    fn a_first_model_needs_less_traffic_and_still_uses_all_that_there_is() {
+        let since_full = |accesses| [Summary { accesses: 30_000, ..summary(accesses, Some(accesses)) }];
+        assert_eq!(poll(&mut Wait::early(), &since_full(8_000)), Readiness::Collecting);
+        assert_eq!(poll(&mut Wait::early(), &since_full(9_000)), ready(&[12_000]));
+        assert_eq!(poll(&mut Wait::early(), &since_full(25_000)), ready(&[28_000]));
+        assert_eq!(poll(&mut Wait::default(), &since_full(25_000)), Readiness::Collecting);
     }
 
     #[test]
