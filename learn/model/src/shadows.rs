@@ -4,6 +4,7 @@
 //!   a sample of the keys --> shadow caches: lru, lfu, s3fifo and the tenant's policy --block by block--> guard
 //!                        |--> during an experiment: the control and the candidate
 //!                        |--> after a promotion: the replaced model
+//!                        |--> under one of Redis's policies: `learned`, for an estimate
 //!                        '--> drift detection, baselines
 //! ```
 //! If miss costs differ between keys, the caches are compared by the origin time that their hits save.
@@ -11,6 +12,7 @@
 //! The sampling rate is halved while the shadow caches hold too many entries or use too much CPU time. It is doubled again
 //! when both have been low for long.
 
+mod estimate;
 mod probation;
 mod runner;
 #[cfg(test)]
@@ -27,6 +29,8 @@ use crate::drift::{Ages, Drift, Read, Scores, Thresholds};
 use crate::guard::Guard;
 use crate::miniature::Miniature;
 use crate::sample::Recorder;
+use estimate::Estimator;
+pub use estimate::{Estimate, Savings};
 use probation::Probation;
 pub use probation::{PROBATION_SHADOW_MS, ProbationScore};
 use runner::Runner;
@@ -73,6 +77,7 @@ pub struct Shadows {
     share: f64,
     runners: Vec<Runner>,
     probation: Option<Probation>,
+    estimator: Option<Estimator>,
     /// The time of the last call of [`Shadows::follow`].
     followed_at_ms: u64,
     /// Set while the shadow caches lack keys that the real cache has. No read counts until LRU's evictions exceed it.
@@ -109,6 +114,7 @@ impl Shadows {
             share: 1.0,
             runners: kinds.map(runner).collect(),
             probation: None,
+            estimator: Estimator::beside(policy, pool.room()),
             followed_at_ms: 0,
             warm_after: (pool.items() > 0).then_some(0),
             excess_accesses: 0,
@@ -153,6 +159,11 @@ impl Shadows {
         self.baselines.report()
     }
 
+    /// Returns what `learned` would save, if the tenant has one of Redis's policies.
+    pub fn estimate(&self) -> Option<Estimate> {
+        self.estimator.as_ref().map(Estimator::estimate)
+    }
+
     /// Returns the recent accesses to the sampled keys, which the trainer replays.
     pub fn sample(&self) -> &Recorder {
         &self.sample
@@ -174,9 +185,10 @@ impl Shadows {
         self.baselines.continue_from(hits);
     }
 
-    /// Counts [`Score::more_hits`] from now on, as the real cache counts its hits.
+    /// Counts [`Score::more_hits`] and the estimate from now on, as the real cache counts its hits.
     pub fn reset_more_hits(&mut self) {
         self.runners.iter_mut().for_each(|runner| runner.more_hits = 0.0);
+        self.estimator.iter_mut().for_each(Estimator::restart);
     }
 
     /// Returns the fallback policy that should evict instead of `learned`, because it does better.
@@ -259,6 +271,8 @@ impl Shadows {
         let ignores_costs = self.wanted_objective == Objective::Hits || self.costs.do_differ() == Some(false);
         pool.ignore_costs(ignores_costs);
         self.caches_mut().for_each(|cache| cache.pool().ignore_costs(ignores_costs));
+        let objective = self.objective();
+        self.estimator.iter_mut().for_each(|estimator| estimator.set_objective(objective));
         let (drifts, mut count) = (self.drifts, 0);
         pool.learn_with(|seen| count = self.see(seen, allowance, now_ms));
         if self.drifts != drifts {
@@ -279,7 +293,8 @@ impl Shadows {
 
     fn caches_mut(&mut self) -> impl Iterator<Item = &mut Miniature> {
         let previous = self.probation.iter_mut().map(|probation| &mut probation.previous);
-        self.runners.iter_mut().map(|runner| &mut runner.cache).chain(previous)
+        let learned = self.estimator.iter_mut().map(|estimator| &mut estimator.cache);
+        self.runners.iter_mut().map(|runner| &mut runner.cache).chain(previous).chain(learned)
     }
 
     /// Returns true if the shadow caches are large enough to base a fallback or a rollback on them.
@@ -341,6 +356,7 @@ impl Shadows {
     fn is_too_large(&self) -> bool {
         self.entries() > MAX_ENTRIES
             || self.runners[self.own()].cache.len() > MAX_OWN_ENTRIES
+            || self.estimator.as_ref().is_some_and(|estimator| estimator.cache.len() > MAX_OWN_ENTRIES)
             || self.entries() > MAX_EARLY_ENTRIES && self.entries_when_full() > (2 * MAX_ENTRIES) as f64
     }
 
@@ -366,6 +382,7 @@ impl Shadows {
         self.ages = Ages::default();
         self.drift.reset_baseline();
         self.baselines.restart(self.share);
+        self.estimator.iter_mut().for_each(Estimator::restart);
     }
 
     /// Returns the miss cost of the key of an access. The real cache does not know that of a key that it has evicted.
@@ -430,12 +447,14 @@ impl Shadows {
         let mut is_learned_hit = false;
         let is_protected = counts && (access.is_protected || self.lru().is_protected(!access.hash));
         let mut is_lru_hit = false;
+        let mut is_own_hit = false;
         for runner in &mut self.runners {
             let found = runner.cache.see(!access.hash, access, now_ms);
             if counts {
                 runner.count(found.is_some(), hit, cost_us, self.share);
             }
             is_lru_hit |= runner.kind == ShadowKind::Policy(PolicyKind::Lru) && found.is_some();
+            is_own_hit |= runner.kind == ShadowKind::Policy(self.policy) && found.is_some();
             if is_protected {
                 runner.count_protected(found.is_some(), is_lru_hit);
             }
@@ -455,6 +474,13 @@ impl Shadows {
             let is_previous_hit = probation.previous.see(!access.hash, access, now_ms).is_some();
             if counts && is_representative {
                 probation.count_read(is_learned_hit, is_previous_hit, cost_us);
+            }
+        }
+        let warm_up_reads = WARM_UP_READS_PER_ENTRY * self.entries() as u64;
+        if let Some(estimator) = &mut self.estimator {
+            let would_hit = estimator.cache.see(!access.hash, access, now_ms).is_some();
+            if counts && evictions > 0 && is_representative {
+                estimator.count(is_own_hit, would_hit, cost_us, warm_up_reads);
             }
         }
         if counts && evictions > 0 {

@@ -257,3 +257,19 @@ fn a_shadow_cache_protects_keys_at_every_sampling_rate() {
     let learned = rig.score(ShadowKind::Policy(PolicyKind::Learned)).protected;
     assert!(learned.lru_hits > 2_000 && learned.lost == 0, "{learned:?}");
 }
+
+#[test]
+fn the_estimate_for_learned_is_what_a_cache_with_that_policy_gains() {
+    let keys = || (0..60_000).map(|request| request % 1_500);
+    let [mut lru, mut learned] = [PolicyKind::Lru, PolicyKind::Learned].map(|kind| Rig::new(kind, 1_000));
+    lru.ask(keys().take(1_000));
+    assert_eq!(lru.shadows.estimate(), Some(Estimate::Collecting));
+    lru.ask(keys().skip(1_000));
+    learned.ask(keys());
+
+    let Some(Estimate::Gain(savings)) = lru.shadows.estimate() else { panic!("no gain") };
+    let real_gain = (learned.hits - lru.hits) as f64 / 60_000.0;
+    assert!((savings.hit_ratio - real_gain).abs() < 0.05, "{savings:?} against {real_gain}");
+    assert_eq!((lru.shadows.fallback(), lru.shadows.sample().summary().accesses), (None, 0));
+    assert_eq!(learned.shadows.estimate(), None);
+}

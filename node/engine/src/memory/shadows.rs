@@ -11,7 +11,7 @@ use predis_model::{
     baselines::{BaselineReport, REDIS_OVERHEAD_BYTES},
     comparison::Objective,
     drift::{Scores, Thresholds},
-    shadows::{ProbationScore, Score, Shadows},
+    shadows::{Estimate, ProbationScore, Score, Shadows},
 };
 use predis_policy::{PolicyKind, TrainingStats};
 use predis_types::{TenantId, lock};
@@ -86,6 +86,8 @@ pub struct ShadowReport {
     pub baselines: BaselineReport,
     /// What the shadow caches are compared by.
     pub objective: Objective,
+    /// What `learned` would save, if the tenant has one of Redis's policies.
+    pub estimate: Option<Estimate>,
 }
 
 /// The models and the policy that are in effect for a tenant whose configured policy is `learned`.
@@ -274,6 +276,7 @@ impl Memory {
             dropped,
             baselines: caches.baselines(),
             objective: caches.objective(),
+            estimate: caches.estimate(),
         })
     }
 
