@@ -24,6 +24,9 @@ pub enum LearnError {
     /// The traffic samples could not be replayed.
     #[error("cannot replay the sampled traffic: {0}")]
     SearchFailed(String),
+    /// A search has to wait, for this reason.
+    #[error("the search for a model is postponed: {0}")]
+    Postponed(String),
     /// The model cannot be signed.
     #[error(transparent)]
     Unsigned(#[from] Unusable),

@@ -46,6 +46,8 @@ pub struct Nodes {
     pub(crate) first_channel: AdminChannel,
     /// Each node's connection, or the error that prevented it.
     all: BTreeMap<u64, Result<AdminChannel, String>>,
+    /// The id of the first node, if the members are pinned to it.
+    pinned: Option<u64>,
 }
 
 impl Nodes {
@@ -57,6 +59,12 @@ impl Nodes {
     /// Returns a client for each node that is up and connected.
     pub(crate) fn clients(&self) -> impl Iterator<Item = (u64, ModelsClient<AdminChannel>)> {
         self.all.keys().filter_map(|&node| Some((node, self.client(node)?)))
+    }
+
+    /// Returns a client for each node whose traffic sample is searched. A standalone server's primary has all of the traffic, and
+    /// the sample of a former primary is out of date.
+    pub(crate) fn sampled_clients(&self) -> impl Iterator<Item = (u64, ModelsClient<AdminChannel>)> {
+        self.clients().filter(|(node, _)| self.pinned.is_none_or(|pinned| pinned == *node))
     }
 
     /// Makes the same call on every node.
@@ -97,7 +105,7 @@ impl Members {
         }
     }
 
-    /// Like [`Members::new`], but never turns to another member if that node does not reply.
+    /// Like [`Members::new`], for a standalone server's primary: no other member takes its place if it does not reply.
     pub fn pinned_to(connector: Arc<dyn AdminConnector>, addr: String) -> Members {
         Members { is_pinned: true, ..Members::new(connector, addr) }
     }
@@ -142,6 +150,7 @@ impl Members {
         for node in status.up_nodes() {
             all.insert(node.id, self.channel(&node.grpc_addr).await);
         }
+        let pinned = self.is_pinned.then_some(status.answered_by);
         self.addrs = vec![addr.to_owned()];
         for other in status.nodes.into_iter().map(|node| node.grpc_addr).chain(self.seeds.clone()) {
             if !self.addrs.contains(&other) {
@@ -149,7 +158,7 @@ impl Members {
             }
         }
         self.channels.retain(|addr, _| self.addrs.contains(addr));
-        Ok(Nodes { first: ModelsClient::new(first.clone()), first_channel: first, all })
+        Ok(Nodes { first: ModelsClient::new(first.clone()), first_channel: first, all, pinned })
     }
 
     async fn channel(&mut self, addr: &str) -> Result<AdminChannel, String> {

@@ -110,7 +110,7 @@ impl TrainerMetrics {
             LearnError::Unreachable(_) => "unreachable",
             LearnError::Refused(status) if status.code() == tonic::Code::Unavailable => "unreachable",
             LearnError::Refused(_) => "rejected",
-            LearnError::TooLittle(_) | LearnError::SearchFailed(_) => "search",
+            LearnError::TooLittle(_) | LearnError::SearchFailed(_) | LearnError::Postponed(_) => "search",
             LearnError::Unsigned(_) => "signing",
             LearnError::ClockJumped(_) => "clock",
         };

@@ -1,7 +1,7 @@
 //! Decides the trainer's next step for each tenant, from what the nodes report. It has no side effects.
 //!
 //! ```text
-//!   drift was detected, or retraining is due           -> Train: a better candidate, if there is one
+//!   no model yet, drift, or retraining is due          -> Train: a better candidate, if there is one
 //!   its shadow cache is ahead of the control's         -> StartExperiment: it manages a share of the keys
 //!   it still has, and latency and errors are as before -> Promote: it manages all keys, on probation
 //!   it has not, or they are not                        -> Reject
@@ -33,7 +33,11 @@ use health::Health;
 use probation::Probation;
 pub(crate) use reports::Reports;
 pub(crate) use snapshot::{DEFAULT_TENANT, Snapshot};
-pub use step::Step;
+pub use step::{Occasion, Step};
+
+/// The pauses between the searches for a tenant's first model. Each has more traffic to replay than the one before. After the
+/// last, only drift and the schedule lead to a search.
+const FIRST_MODEL_PAUSES_MS: [u64; 4] = [30_000, 60_000, 180_000, 600_000];
 
 /// The settings for training and evaluating models.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -52,6 +56,8 @@ pub struct TrainerSettings {
     pub probation_ms: u64,
     /// Whether latency and errors count as harm. They differ from run to run, so reproducible runs ignore them.
     pub checks_health: bool,
+    /// Whether a tenant that has never had a model gets a search as soon as its cache is full.
+    pub seeks_first_model: bool,
 }
 
 impl Default for TrainerSettings {
@@ -65,7 +71,25 @@ impl Default for TrainerSettings {
             pause_ms: 3 * MINUTE_MS,
             probation_ms: 15 * MINUTE_MS,
             checks_health: true,
+            seeks_first_model: false,
         }
+    }
+}
+
+/// The searches for a tenant's first model.
+#[derive(Clone, Copy, Default)]
+struct FirstModel {
+    /// The number of searches so far.
+    searches: usize,
+    /// The time of the next one.
+    due_ms: u64,
+}
+
+impl FirstModel {
+    /// Returns the state after a search that has ended at `at_ms`, or `None` if that was the last.
+    fn after_search(self, at_ms: u64) -> Option<FirstModel> {
+        let pause_ms = FIRST_MODEL_PAUSES_MS.get(self.searches)?;
+        Some(FirstModel { searches: self.searches + 1, due_ms: at_ms.saturating_add(*pause_ms) })
     }
 }
 
@@ -89,6 +113,8 @@ struct Tenant {
     due_ms: u64,
     /// The earliest time for the next candidate.
     not_before_ms: u64,
+    /// It takes the place of drift and the schedule until a model is promoted, or the searches for one are used up.
+    first_model: Option<FirstModel>,
 }
 
 /// The trainer's state for all tenants.
@@ -138,6 +164,7 @@ impl Plan {
         if let Step::Train { tenant, .. } | Step::KeepModel { tenant, .. } = step
             && let Some(tenant) = self.tenants.get_mut(tenant)
         {
+            tenant.first_model = tenant.first_model.and_then(|first| first.after_search(at_ms));
             tenant.is_after_drift = false;
             tenant.due_ms = at_ms.saturating_add(self.settings.interval_ms);
             tenant.not_before_ms = at_ms.saturating_add(self.settings.pause_ms);
@@ -151,7 +178,14 @@ impl Tenant {
         let models = snapshot.models.iter().filter(|model| model.tenant == name);
         let trained_at_ms =
             models.map(|model| model.added_at_ms).max().unwrap_or(u64::MAX).min(snapshot.at_ms);
-        Tenant { due_ms: trained_at_ms.saturating_add(settings.interval_ms), ..Tenant::default() }
+        let has_had_model = [ModelStatus::Production, ModelStatus::RolledBack]
+            .into_iter()
+            .any(|status| snapshot.ids(name, status).next().is_some());
+        Tenant {
+            due_ms: trained_at_ms.saturating_add(settings.interval_ms),
+            first_model: (settings.seeks_first_model && !has_had_model).then(FirstModel::default),
+            ..Tenant::default()
+        }
     }
 
     fn next(&mut self, settings: &TrainerSettings, name: &str, snapshot: &Snapshot) -> Option<Step> {
@@ -181,9 +215,18 @@ impl Tenant {
             let must_wait = self.promotion_obstacle(settings).is_some();
             return step.filter(|step| !(must_wait && matches!(step, Step::Promote { .. })));
         }
-        let is_due = snapshot.at_ms >= self.due_ms;
-        (is_due || self.is_after_drift && snapshot.at_ms >= self.not_before_ms)
-            .then(|| Step::Train { tenant: name.to_owned(), is_after_drift: !is_due })
+        self.occasion(snapshot.at_ms).map(|occasion| Step::Train { tenant: name.to_owned(), occasion })
+    }
+
+    /// Returns why a candidate is due, if one is.
+    fn occasion(&self, now_ms: u64) -> Option<Occasion> {
+        if let Some(first) = self.first_model {
+            (now_ms >= first.due_ms).then_some(Occasion::FirstModel)
+        } else if now_ms >= self.due_ms {
+            Some(Occasion::Schedule)
+        } else {
+            (self.is_after_drift && now_ms >= self.not_before_ms).then_some(Occasion::Drift)
+        }
     }
 
     /// Says what a promotion must wait for, apart from the result of its experiment.
@@ -220,6 +263,7 @@ impl Tenant {
         let production = snapshot.ids(name, ModelStatus::Production).next();
         if self.production.as_deref() != production {
             self.production = production.map(str::to_owned);
+            self.first_model = None;
             let promoted =
                 production.and_then(|id| snapshot.model(id)).filter(|model| !snapshot.was_restored(model));
             self.probation = promoted.map(|model| {

@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 
 use crate::members::{Nodes, reply_to};
 use crate::merging::merge_training_stats;
-use crate::{LearnError, TrainerSettings};
+use crate::{LearnError, Occasion, TrainerSettings};
 use archive::Archive;
 pub(crate) use history::AccessLogs;
 use samples::Survey;
@@ -64,11 +64,11 @@ pub struct Trained {
 }
 
 impl Trained {
-    fn from_search(tenant: &str, is_after_drift: bool, models: &[admin::Model], outcome: Outcome) -> Trained {
+    fn from_search(tenant: &str, occasion: Occasion, models: &[admin::Model], outcome: Outcome) -> Trained {
         let Outcome { model, intervals, ranking } = outcome;
         let parent =
             models.iter().find(|model| model.tenant == tenant && model.status() == ModelStatus::Production);
-        let occasion = if is_after_drift { ", after a drift" } else { "" };
+        let occasion = if occasion == Occasion::Drift { ", after a drift" } else { "" };
         let draft = Draft {
             source: format!("tenant {tenant}{occasion}: {}", ranking.summary()),
             made_at_ms: 0,
@@ -169,8 +169,8 @@ pub fn train_now<'a>(nodes: &'a Nodes, tenant: &'a str) -> BoxFuture<'a, Result<
         let mut archive = Archive::default();
         archive.update(&models);
         let earlier = archive.models_of(tenant, &survey.trusted_signers);
-        match survey.search(windows, earlier, None, TrainerSettings::default().min_gain).await? {
-            Some(outcome) => Ok(Trained::from_search(tenant, false, &models, outcome)),
+        match survey.search(windows, earlier, None, None, TrainerSettings::default().min_gain).await? {
+            Some(outcome) => Ok(Trained::from_search(tenant, Occasion::Schedule, &models, outcome)),
             None => Trained::from_statistics(nodes, tenant, NoReplay::TooLittleTraffic).await,
         }
     })

@@ -16,9 +16,10 @@ use tonic::Code;
 use crate::error::{LearnError, Warnings};
 use crate::members::{Members, Nodes, reply_to};
 use crate::metrics::TrainerMetrics;
-use crate::plan::{Plan, Snapshot, Step, TrainerSettings};
+use crate::plan::{Occasion, Plan, Snapshot, Step, TrainerSettings};
 use crate::publisher::Publisher;
 use crate::retraining::{AccessLogs, Searches};
+use crate::throttle::Throttle;
 use crate::time::Time;
 
 /// How long the cluster honours the trainer lease after a renewal.
@@ -70,17 +71,35 @@ impl Trainer {
         self
     }
 
+    /// Limits the searches, for a trainer that shares its process with a server.
+    #[must_use]
+    pub fn with_throttle(mut self, throttle: Throttle) -> Trainer {
+        self.searches.throttle = Some(throttle);
+        self
+    }
+
     /// Returns this trainer's metrics, which stay current while it runs.
     pub fn metrics(&self) -> TrainerMetrics {
         self.metrics.clone()
     }
 
     /// Calls [`Trainer::step`] at the given interval, without end. Errors are logged, and the work is retried.
-    pub fn run(mut self, every: Duration) -> BoxFuture<'static, ()> {
+    pub fn run(self, every: Duration) -> BoxFuture<'static, ()> {
+        self.run_when(every, Box::new(|| true))
+    }
+
+    /// Like [`Trainer::run`], but skips a step unless `has_news` returns true. The trainer's lease must not need renewals.
+    pub fn run_when(
+        mut self,
+        every: Duration,
+        mut has_news: Box<dyn FnMut() -> bool + Send>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut warnings = Warnings::default();
             loop {
-                warnings.note(self.step().await);
+                if has_news() {
+                    warnings.note(self.step().await);
+                }
                 tokio::time::sleep(every).await;
             }
         })
@@ -173,8 +192,8 @@ impl Trainer {
         let mut client = nodes.first.clone();
         let token = self.token;
         match step.clone() {
-            Step::Train { tenant, is_after_drift } => {
-                return self.retrain(nodes, snapshot, tenant, is_after_drift).await;
+            Step::Train { tenant, occasion } => {
+                return self.retrain(nodes, snapshot, tenant, occasion).await;
             }
             Step::KeepModel { .. } => {}
             Step::StartExperiment { id, share, max_duration_ms, .. } => {
@@ -200,11 +219,11 @@ impl Trainer {
         nodes: &Nodes,
         snapshot: &Snapshot,
         tenant: String,
-        is_after_drift: bool,
+        occasion: Occasion,
     ) -> Result<Option<Step>, LearnError> {
         let min_gain = self.plan.settings().min_gain;
         let Some(finding) =
-            self.searches.poll(nodes, snapshot, &tenant, is_after_drift, min_gain, &self.metrics).await?
+            self.searches.poll(nodes, snapshot, &tenant, occasion, min_gain, &self.metrics).await?
         else {
             return Ok(None);
         };
@@ -215,7 +234,7 @@ impl Trainer {
                 let document = sign(&draft, &trained.model, &self.key)?;
                 let request = AddModelRequest { tenant: tenant.clone(), document, token: self.token };
                 let id = reply_to(nodes.first.clone().add(request)).await?.id;
-                (id, Step::Train { tenant: tenant.clone(), is_after_drift })
+                (id, Step::Train { tenant: tenant.clone(), occasion })
             }
             None => (String::new(), Step::KeepModel { tenant: tenant.clone(), reason: finding.summary() }),
         };

@@ -2,6 +2,17 @@
 
 use predis_model::document::short;
 
+/// Why a candidate is trained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// The tenant has never had a model. The search starts as soon as it can.
+    FirstModel,
+    /// The workload has drifted, so earlier traffic does not count.
+    Drift,
+    /// The interval between two candidates has passed.
+    Schedule,
+}
+
 /// An action that the trainer takes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
@@ -9,8 +20,8 @@ pub enum Step {
     Train {
         /// The tenant's name.
         tenant: String,
-        /// True after drift, when earlier traffic does not count. False for a scheduled retraining.
-        is_after_drift: bool,
+        /// Why it is trained.
+        occasion: Occasion,
     },
     /// Submit nothing. A [`Step::Train`] ends as this if the search finds no better model.
     KeepModel {
@@ -57,8 +68,12 @@ impl Step {
     /// Describes the step for the log.
     pub fn describe(&self) -> String {
         match self {
-            Step::Train { tenant, is_after_drift } => {
-                let why = if *is_after_drift { "drift detected" } else { "scheduled retraining" };
+            Step::Train { tenant, occasion } => {
+                let why = match occasion {
+                    Occasion::FirstModel => "first model",
+                    Occasion::Drift => "drift detected",
+                    Occasion::Schedule => "scheduled retraining",
+                };
                 format!("tenant {tenant}: trained a candidate model ({why})")
             }
             Step::KeepModel { tenant, reason } => format!("tenant {tenant}: no better model found: {reason}"),

@@ -226,6 +226,34 @@ fn models_are_trained_on_schedule_and_not_for_every_drift() {
     rig.expect_step(1, 0, "drift detected");
 }
 
+/// Returns a rig whose trainer seeks a first model.
+fn seeking(rig: Rig) -> Rig {
+    Rig { plan: Plan::new(TrainerSettings { seeks_first_model: true, ..TrainerSettings::default() }), ..rig }
+}
+
+#[test]
+fn a_first_model_is_sought_at_once_and_then_a_few_more_times() {
+    let mut rig = seeking(Rig::new());
+    rig.expect_step(1, 0, "first model");
+    for pause_s in [30, 60, 180, 600] {
+        assert_eq!(rig.pass(pause_s - 1, 0), "");
+        rig.expect_step(1, 0, "first model");
+    }
+    assert_eq!(rig.pass(7_200, 0), "");
+    rig.node().judgements[0].drifts = 1;
+    rig.expect_step(1, 0, "drift detected");
+}
+
+#[test]
+fn a_first_model_is_not_sought_once_one_has_been_promoted() {
+    assert_eq!(seeking(Rig::with("production")).pass(100, 0), "");
+    assert_eq!(seeking(Rig::with("rolled_back")).pass(100, 0), "");
+    let mut rig = seeking(Rig::new());
+    rig.expect_step(1, 0, "first model");
+    rig.set_status("production");
+    assert_eq!(rig.pass(1_000, 0), "");
+}
+
 #[test]
 fn an_earlier_lead_does_not_win_a_trial() {
     let mut rig = Rig::with("candidate");

@@ -14,8 +14,8 @@ use predis_proto::admin::{
 use tonic::Code;
 
 use super::{AccessLogs, on_thread};
-use crate::LearnError;
 use crate::members::reply_to;
+use crate::{LearnError, Throttle};
 
 /// The maximum size of a reply. The largest sample can exceed gRPC's default of 4 MiB.
 const MAX_REPLY_BYTES: usize = 16 << 20;
@@ -97,6 +97,7 @@ impl Survey {
         windows: Vec<Window>,
         earlier: Vec<EarlierModel>,
         logs: Option<(AccessLogs, AdminChannel)>,
+        throttle: Option<Throttle>,
         min_gain: f64,
     ) -> Result<Option<Outcome>, LearnError> {
         let mut fetches = Vec::new();
@@ -117,7 +118,11 @@ impl Survey {
             objective: self.objective,
             min_gain,
         };
-        on_thread("model-search", move || search.run()).await.map_err(LearnError::SearchFailed)
+        let run = move || match throttle {
+            Some(throttle) => throttle.run(|pause| search.run_paced(pause)),
+            None => search.run(),
+        };
+        on_thread("model-search", run).await.map_err(LearnError::SearchFailed)
     }
 
     async fn fetch(&self, Window { node, accesses }: Window) -> Result<(u64, Recording), LearnError> {

@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 use super::archive::Archive;
 use super::samples::Survey;
 use super::{AccessLogs, Finding, NoReplay, Trained};
-use crate::LearnError;
 use crate::members::Nodes;
 use crate::metrics::TrainerMetrics;
-use crate::plan::{Snapshot, Step};
+use crate::plan::{Occasion, Snapshot, Step};
+use crate::{LearnError, Throttle};
 
 /// The pause after a search that has failed or found too few reads. Each attempt transfers megabytes.
 const RETRY_MS: u64 = 60_000;
@@ -50,6 +50,8 @@ enum Progress {
 pub(crate) struct Searches {
     tenants: BTreeMap<String, Progress>,
     archive: Archive,
+    /// The limits on searches that share a process with a server.
+    pub(crate) throttle: Option<Throttle>,
     /// The source of the historical share of the training data.
     pub(crate) access_logs: Option<AccessLogs>,
     /// Whether [`Searches::poll`] waits for the result of a search that it starts.
@@ -83,30 +85,41 @@ impl Searches {
         nodes: &Nodes,
         snapshot: &Snapshot,
         tenant: &str,
-        is_after_drift: bool,
+        occasion: Occasion,
         min_gain: f64,
         metrics: &TrainerMetrics,
     ) -> Result<Option<Finding>, LearnError> {
-        let is_busy = self.tenants.values().any(|progress| matches!(progress, Progress::Searching(_)));
-        let progress =
-            self.tenants.entry(tenant.to_owned()).or_insert_with(|| Progress::Collecting(Wait::default()));
+        let is_busy = self.tenants.values().any(|progress| matches!(progress, Progress::Searching(_)))
+            || self.throttle.as_ref().is_some_and(Throttle::is_resting);
+        let wait = || if occasion == Occasion::FirstModel { Wait::early() } else { Wait::default() };
+        let progress = self.tenants.entry(tenant.to_owned()).or_insert_with(|| Progress::Collecting(wait()));
+        let waits_for_traffic = occasion != Occasion::Schedule;
 
         if !is_busy && let Progress::Collecting(wait) = progress {
             // A node that has just failed to reply would cost each tenant another timeout.
             let has_replied = |node: &u64| snapshot.nodes.get(node).is_some_and(Option::is_some);
-            let clients: Vec<_> = nodes.clients().filter(|(node, _)| has_replied(node)).collect();
+            let clients: Vec<_> = nodes.sampled_clients().filter(|(node, _)| has_replied(node)).collect();
             let Some(survey) = Survey::take(clients.into_iter(), tenant).await? else {
                 return Ok(Some(Finding(Err(NoReplay::OlderRelease))));
             };
             match wait.poll(&survey.summaries) {
                 // Miss costs can drift before the cache is full. The search then waits for that.
-                Readiness::NoSample if is_after_drift => return Ok(None),
+                Readiness::NoSample if waits_for_traffic => return Ok(None),
                 Readiness::NoSample => return Ok(Some(Finding(Err(NoReplay::NoSample)))),
                 Readiness::Collecting => return Ok(None),
                 Readiness::Ready(windows) => {
+                    if let Some(reason) = self.throttle.as_ref().and_then(Throttle::obstacle) {
+                        return Err(LearnError::Postponed(reason));
+                    }
                     let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
                     let logs = self.access_logs.clone().map(|logs| (logs, nodes.first_channel.clone()));
-                    let run = metrics.clone().measure_run(survey.search(windows, earlier, logs, min_gain));
+                    let run = metrics.clone().measure_run(survey.search(
+                        windows,
+                        earlier,
+                        logs,
+                        self.throttle.clone(),
+                        min_gain,
+                    ));
                     *progress = Progress::Searching(Task(tokio::spawn(run)));
                 }
             }
@@ -117,9 +130,9 @@ impl Searches {
         {
             let result = task.await.unwrap_or_else(|error| Err(LearnError::SearchFailed(error.to_string())));
             *progress = Progress::Paused { until_ms: snapshot.at_ms + RETRY_MS };
-            let trained = result?
-                .map(|outcome| Trained::from_search(tenant, is_after_drift, &snapshot.models, outcome));
-            if trained.is_none() && is_after_drift {
+            let trained =
+                result?.map(|outcome| Trained::from_search(tenant, occasion, &snapshot.models, outcome));
+            if trained.is_none() && waits_for_traffic {
                 return Ok(None);
             }
             *progress = Progress::Found {
@@ -140,7 +153,7 @@ mod tests {
     use super::*;
 
     fn learn(tenant: &str) -> Step {
-        Step::Train { tenant: tenant.to_owned(), is_after_drift: true }
+        Step::Train { tenant: tenant.to_owned(), occasion: Occasion::Drift }
     }
 
     #[tokio::test]
