@@ -26,7 +26,7 @@ pub use identity::FILE as IDENTITY_FILE;
 pub use io::Io;
 pub use node::{ExitReason, Node};
 pub use planes::ControlRuntime;
-pub use predis_cluster::{NodeState, Profile, Running, supervisor::is_settled};
+pub use predis_cluster::{NodeState, Profile, Running, agent::is_trusted, supervisor::is_settled};
 pub use predis_leader::damping::Damping;
 pub use predis_server::tunables::Tunables;
 pub use predis_status::Status;

@@ -15,9 +15,16 @@ use std::{
 /// How long reporting a panic may take. The log may be a pipe that nobody reads, or a file on a disk that hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The name prefixes of the web console's storage threads, which share a process with nodes in `predis up`. The console's
-/// database panics on damaged files, and the console recovers from that. These threads never access a partition.
-const CONSOLE_STORE_THREADS: [&str; 3] = ["ops-store", "sled-io-", "log flusher"];
+/// The name of the thread of a standalone node's built-in trainer.
+pub const TRAINER_THREAD: &str = "predis-trainer";
+
+/// The name of the threads of a standalone node's built-in console.
+pub const CONSOLE_THREAD: &str = "predis-console";
+
+/// The name prefixes of the threads of trainers and consoles that share a process with nodes. They never access a partition, so
+/// their failure must not stop the cache. The console's database panics on damaged files, and the console recovers from that.
+const AUXILIARY_THREADS: [&str; 6] =
+    [TRAINER_THREAD, "model-search", CONSOLE_THREAD, "ops-store", "sled-io-", "log flusher"];
 
 /// Tokio panics with this text if a task polls a timer while a stopping node drops its runtimes. That happens at an
 /// `await`, where no lock is held, and amounts to the cancellation that the task was about to get anyway.
@@ -25,8 +32,8 @@ const RUNTIME_SHUTTING_DOWN: &str = "context was found, but it is being shutdown
 
 /// Returns true if a panic on the current thread must end the process.
 pub fn is_fatal(info: &PanicHookInfo<'_>) -> bool {
-    let is_console_store = |name: &str| CONSOLE_STORE_THREADS.iter().any(|prefix| name.starts_with(prefix));
-    !thread::current().name().is_some_and(is_console_store)
+    let is_auxiliary = |name: &str| AUXILIARY_THREADS.iter().any(|prefix| name.starts_with(prefix));
+    !thread::current().name().is_some_and(is_auxiliary)
         && !info.to_string().ends_with(RUNTIME_SHUTTING_DOWN)
         && !planted::active(Bug::PanicIgnored)
 }

@@ -4,6 +4,7 @@ use super::{DEFAULT_USER, Identity, TenantState};
 use predis_acl::{Permissions, role_of};
 use predis_meta::{ClusterState, User};
 use predis_resp::Role;
+use predis_rollout::Labels;
 use predis_settings::REQUIRE_AUTH;
 use predis_types::{TenantId, TokenDigest};
 use std::{collections::BTreeMap, sync::Arc};
@@ -36,6 +37,8 @@ pub(super) struct Directory {
     pub(super) anonymous: Option<Arc<Identity>>,
     pub(super) tenants: BTreeMap<TenantId, Arc<TenantState>>,
     users: BTreeMap<String, UserEntry>,
+    /// The digests of the members' internal tokens.
+    internal_tokens: Vec<TokenDigest>,
 }
 
 impl Default for Directory {
@@ -47,6 +50,7 @@ impl Default for Directory {
             anonymous: None,
             tenants: BTreeMap::new(),
             users: BTreeMap::new(),
+            internal_tokens: Vec::new(),
         }
     }
 }
@@ -91,7 +95,13 @@ impl Directory {
         }
         let default = users.get(DEFAULT_USER).filter(|_| !required);
         let anonymous = default.map(|default| Arc::new(default.identity.clone()));
-        Directory { index, required, anonymous, tenants, users }
+        let internal_tokens = Labels::internal_tokens(state).collect();
+        Directory { index, required, anonymous, tenants, users, internal_tokens }
+    }
+
+    /// Returns true if a member has the internal token with this digest.
+    pub(super) fn is_internal_token(&self, presented: &TokenDigest) -> bool {
+        self.internal_tokens.iter().fold(false, |found, digest| found | digest.matches(presented))
     }
 
     /// Returns the identity of a user, without any proof.

@@ -1,6 +1,6 @@
 //! The identity of a client: its user, tenant, role and permissions.
 
-use super::TenantState;
+use super::{Service, TenantState};
 use predis_acl::{ChannelDefault, Definition, Permissions};
 use predis_resp::Role;
 use predis_types::{TenantId, TokenDigest};
@@ -29,6 +29,8 @@ pub struct Identity {
     /// When the token expires, in milliseconds since the Unix epoch. With `None`, the identity is valid until the
     /// metadata changes.
     pub expires_at_ms: Option<u64>,
+    /// The part of a member's process that makes the call, unless a client does.
+    pub service: Option<Service>,
     proof: Proof,
 }
 
@@ -64,6 +66,7 @@ impl Identity {
             created_at_ms: 0,
             tenant_state,
             expires_at_ms: None,
+            service: None,
             proof: Proof::None,
         }
     }
@@ -97,6 +100,11 @@ impl Identity {
     /// Returns a copy of this identity that was authenticated by a password.
     pub(super) fn with_password(&self) -> Identity {
         Identity { proof: Proof::Password, ..self.clone() }
+    }
+
+    /// Returns this identity for one call of a service.
+    pub(super) fn for_service(self, service: Service) -> Identity {
+        Identity { proof: Proof::BuiltIn, service: Some(service), ..self }
     }
 
     /// Returns a copy of this identity for a probe, which expires at `until_ms`.
@@ -141,7 +149,11 @@ impl Identity {
 
     /// Returns the name under which the audit log records this user's changes.
     pub fn actor(&self) -> String {
-        if self.is_anonymous() { self.user.to_string() } else { format!("user:{}", self.user) }
+        match self.service {
+            Some(Service::Trainer) => "built-in-trainer".to_owned(),
+            _ if self.is_anonymous() => self.user.to_string(),
+            _ => format!("user:{}", self.user),
+        }
     }
 
     /// Returns true if the user has *cluster scope*: users of the default tenant may, within their role, see and change

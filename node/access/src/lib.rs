@@ -12,12 +12,14 @@ mod denials;
 mod directory;
 mod identity;
 pub mod lockout;
+mod service;
 mod tenant;
 
 pub use denials::{Denial, DenialEntry, DenialReason, RespDetails};
 pub use directory::requires_auth;
 pub use identity::{Identity, WrongPass};
 pub use predis_meta::DEFAULT_USER;
+pub use service::Service;
 pub use tenant::{ConnectionClass, ConnectionPermit, OverQuota, TenantState};
 
 use arc_swap::ArcSwap;
@@ -117,6 +119,33 @@ impl Access {
             .load()
             .authenticate(user, &TokenDigest::of(token), self.clock.wall_ms())
             .ok_or(WrongPass)
+    }
+
+    /// Verifies the token of a [`Service`], which only the admin API accepts.
+    ///
+    /// # Errors
+    /// [`WrongPass`] for every cause.
+    pub fn authenticate_service(&self, token: &str) -> Result<Arc<Identity>, WrongPass> {
+        let (internal_token, service) = Service::parse(token).ok_or(WrongPass)?;
+        let directory = self.directory.load();
+        if !directory.is_internal_token(&TokenDigest::of(internal_token.as_bytes())) {
+            return Err(WrongPass);
+        }
+        let without_user = |name, role| {
+            Some(Identity::new(Arc::from(name), directory.tenants.get(&TenantId::default())?.clone(), role))
+        };
+        let identity = match &service {
+            Service::Trainer => without_user("<trainer>", Role::Admin),
+            Service::Console => without_user("<console>", Role::Operator),
+            Service::Viewer(user) => {
+                directory.identity(user).filter(|_| directory.is_enabled(user)).map(|user| {
+                    let mut viewer = user.clone();
+                    viewer.role = user.console_role();
+                    viewer
+                })
+            }
+        };
+        Ok(Arc::new(identity.ok_or(WrongPass)?.for_service(service)))
     }
 
     /// Verifies a password, which only RESP accepts. `local` is the password that this node requires of a user without one.

@@ -8,7 +8,7 @@
 
 use futures_util::future::{Either, Ready, ready};
 use http::{HeaderMap, header::AUTHORIZATION};
-use predis_access::{Access, Denial, DenialReason, Identity};
+use predis_access::{Access, Denial, DenialReason, Identity, Service as BuiltIn};
 use predis_resp::Role;
 use predis_transport::Caller;
 use predis_types::TenantId;
@@ -111,6 +111,26 @@ impl Method {
         METHODS.iter().find(|method| method.service == service && method.name == name)
     }
 
+    /// Returns true if a part of a member's process has a use for the method. None can create users or read backups.
+    fn is_open_to(&self, caller: &BuiltIn) -> bool {
+        let method = (self.service, self.name);
+        match caller {
+            BuiltIn::Trainer => {
+                method == ("Cluster", "Status") || self.service == "Models" && self.name != "Collect"
+            }
+            BuiltIn::Console | BuiltIn::Viewer(_) => {
+                self.role < Role::Admin
+                    || matches!(
+                        method,
+                        ("Cluster", "SetMode")
+                            | ("Rollouts", "Steer")
+                            | ("Models", "Try" | "Promote" | "Refuse" | "RollBack")
+                            | ("Audit", "List")
+                    )
+            }
+        }
+    }
+
     /// Returns the name for the denial log: `package.Service/Method`.
     fn full_name(&self) -> String {
         format!("{PACKAGE}.{}/{}", self.service, self.name)
@@ -188,9 +208,10 @@ fn authenticate(access: &Access, headers: &HeaderMap) -> Result<Arc<Identity>, S
     let Some((_, token)) = token else {
         return Err(Status::unauthenticated("the authorization metadata must have the form: Bearer <token>"));
     };
-    access.authenticate(None, token.trim().as_bytes()).map_err(|_| {
-        Status::unauthenticated("the token is unknown, revoked or expired, or its user is disabled")
-    })
+    let token = token.trim();
+    access.authenticate(None, token.as_bytes()).or_else(|_| access.authenticate_service(token)).map_err(
+        |_| Status::unauthenticated("the token is unknown, revoked or expired, or its user is disabled"),
+    )
 }
 
 /// Checks the caller's role and tenant against the method's rule.
@@ -206,6 +227,10 @@ fn authorize(
         let has = role.name();
         let needs = method.role.name();
         let message = format!("{}.{} needs role {needs}, user {user} has {has}", method.service, method.name);
+        return Err(permit.deny(access, DenialReason::Command, Status::permission_denied(message)));
+    }
+    if permit.identity.service.as_ref().is_some_and(|caller| !method.is_open_to(caller)) {
+        let message = format!("{}.{} needs the token of a user", method.service, method.name);
         return Err(permit.deny(access, DenialReason::Command, Status::permission_denied(message)));
     }
     if method.scope == Scope::Cluster && !permit.identity.has_cluster_scope() {

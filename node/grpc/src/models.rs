@@ -5,9 +5,10 @@ mod reports;
 mod sample;
 
 use super::{change::Admin, guard::Permit, tenants};
+use predis_access::Service;
 use predis_cluster::agent::is_trusted;
 use predis_meta::{
-    Action, ClusterState, MISS_COST_VERSION, MODEL_SOURCE_VERSION,
+    Action, ActiveTrainer, ClusterState, EXTERNAL_TRAINER_ROLE, MISS_COST_VERSION, MODEL_SOURCE_VERSION,
     limits::{MAX_SHARE, MAX_SOURCE_CHARS},
 };
 use predis_model::{Document, document::version_of};
@@ -25,9 +26,6 @@ use predis_types::{TenantId, lock};
 use reports::Reports;
 use std::sync::Mutex;
 use tonic::{Request, Response, Status};
-
-/// The name of the lease that lets only one `predis trainer` act at a time.
-const TRAINER: &str = "trainer";
 
 /// The defaults for an A/B test of a model: how many of every 10,000 keys use the model, and the maximum duration.
 const DEFAULT_SHARE: u32 = 1_000;
@@ -58,17 +56,28 @@ impl Models {
     ) -> Result<(), Status> {
         let fenced = self.admin.change(permit, |state, at_ms| {
             if token != 0 {
-                ensure_trainer(state, token)?;
+                ensure_trainer(state, token, at_ms)?;
             }
             decide(state, at_ms).map(Some)
         });
         fenced.await.map(drop)
     }
+
+    /// Returns the fencing token of this node's built-in trainer. The node acquires that lease itself, and need not renew it.
+    async fn built_in_token(&self, permit: &Permit) -> Result<u64, Status> {
+        let state = self.admin.read_for(permit).await?.state;
+        match state.active_trainer(self.admin.shared.clock.wall_ms()) {
+            Some(ActiveTrainer::BuiltIn(lease)) if lease.holder.node == self.admin.shared.node => {
+                Ok(lease.token)
+            }
+            _ => Err(Status::failed_precondition("another trainer has taken over")),
+        }
+    }
 }
 
-/// Rejects a token that is not that of the latest trainer lease.
-fn ensure_trainer(state: &ClusterState, token: u64) -> Result<(), Status> {
-    if state.roles().get(TRAINER).is_none_or(|lease| lease.token != token) {
+/// Rejects the token of a trainer from which another has taken over.
+fn ensure_trainer(state: &ClusterState, token: u64, now_ms: u64) -> Result<(), Status> {
+    if !state.accepts_trainer(token, now_ms) {
         return Err(Status::failed_precondition(format!("token {token}: another trainer has taken over")));
     }
     Ok(())
@@ -286,8 +295,8 @@ impl models_server::Models for Models {
         Permit::of(&request)?;
         let state = self.admin.shared.meta.published().state;
         let now_ms = self.admin.shared.clock.wall_ms();
-        let trainer_until_ms = state.roles().get(TRAINER).map_or(0, |lease| lease.until_ms);
-        let has_trainer = trainer_until_ms > now_ms;
+        let trainer_until_ms = state.roles().get(EXTERNAL_TRAINER_ROLE).map_or(0, |lease| lease.until_ms);
+        let has_trainer = state.active_trainer(now_ms).is_some();
         let mut stored = lock(&self.reports);
         stored.retain(|id| state.models().contains_key(id));
         let reports = stored.changed_since(&request.get_ref().known);
@@ -303,7 +312,7 @@ impl models_server::Models for Models {
         let ReportExperimentsRequest { reports, token, searches } = request.into_inner();
         // A report on a model that this node does not know yet is dropped. The reply omits it, so the trainer sends it again.
         let state = self.admin.shared.meta.published().state;
-        ensure_trainer(&state, token)?;
+        ensure_trainer(&state, token, self.admin.shared.clock.wall_ms())?;
         let mut stored = lock(&self.reports);
         stored.store(reports, |id| state.models().contains_key(id))?;
         stored.store_searches(searches, |tenant| state.tenant_named(tenant).is_some())?;
@@ -312,8 +321,12 @@ impl models_server::Models for Models {
 
     async fn train(&self, request: Request<TrainRequest>) -> Result<Response<TrainReply>, Status> {
         let permit = Permit::of(&request)?;
-        let token = request.into_inner().token;
-        Ok(Response::new(TrainReply { token: self.admin.acquire_role(&permit, TRAINER, token).await? }))
+        let token = if permit.identity.service == Some(Service::Trainer) {
+            self.built_in_token(&permit).await?
+        } else {
+            self.admin.acquire_role(&permit, EXTERNAL_TRAINER_ROLE, request.into_inner().token).await?
+        };
+        Ok(Response::new(TrainReply { token }))
     }
 }
 

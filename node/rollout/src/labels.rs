@@ -2,7 +2,7 @@
 
 use crate::rollout::{Phase, Rollout};
 use predis_meta::{Action, ClusterState, Member};
-use predis_types::NodeId;
+use predis_types::{NodeId, TokenDigest};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -58,6 +58,12 @@ impl Labels {
     pub fn of(state: &ClusterState, node: NodeId) -> Labels {
         let entry = state.config().get(&format!("{PREFIX}{node}"));
         entry.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Returns the digests of the members' internal tokens.
+    pub fn internal_tokens(state: &ClusterState) -> impl Iterator<Item = TokenDigest> {
+        let digest = |node: &NodeId| TokenDigest::from_hex(&Labels::of(state, *node).internal_token_digest?);
+        state.nodes().keys().filter_map(digest)
     }
 
     /// What makes these a node's; `None` if they are.

@@ -296,6 +296,20 @@ crate::declare::settings! {
         .named("model-signers")
         .default(ANY_SIGNER)
         .ctl("any or a comma-separated list of keys of 64 hexadecimal digits");
+    /// Whether the primary trains, tests, promotes and rolls back models while `maxmemory-policy` is learned.
+    BUILT_IN_TRAINER, Settings.built_in_trainer: bool =
+        node(Switch).named("built-in-trainer").default("yes").standalone(Writable);
+
+    // The built-in console.
+
+    /// The port of the web console, such as 8889, or 0 for none.
+    CONSOLE_PORT, Settings.console_port: u16 =
+        node(StrictInteger(0, 65_535)).named("console-port").default("0").standalone(ReadOnly);
+    /// The address on which `console-port` listens.
+    CONSOLE_BIND, Settings.console_bind: BindAddress =
+        node(Host).named("console-bind").default("127.0.0.1").standalone(ReadOnly);
+    /// The host names at which the console may be opened, besides localhost and IP addresses.
+    CONSOLE_HOSTS, Settings.console_hosts: Vec<String> = node(Words).named("console-hosts").standalone(ReadOnly);
 
     // The client port.
 

@@ -183,6 +183,22 @@ impl fmt::Display for BindAddress {
     }
 }
 
+impl Value for BindAddress {
+    fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
+        let text = String::from_utf8_lossy(text);
+        let host = text.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(&text);
+        let has_port = host.matches(':').count() == 1;
+        if !matches!(host, "*" | "::*") && (!is_host(host) || has_port || host.starts_with('-')) {
+            return Err("argument must be one host name or IP address, without a port".to_owned());
+        }
+        Ok(BindAddress::parse(host))
+    }
+
+    fn to_text(&self, _: Type) -> Bytes {
+        self.to_string().into()
+    }
+}
+
 impl Value for Vec<BindAddress> {
     fn from_text(_: Type, text: &[u8]) -> Result<Self, String> {
         let addresses: Vec<_> =
@@ -438,7 +454,8 @@ mod tests {
         });
         assert_eq!(
             shown.collect::<Vec<_>>().join(","),
-            "bind=* -::*,databases=16,loglevel=notice,masterauth=,masteruser=,min-replicas-max-lag=10,\
+            "bind=* -::*,built-in-trainer=yes,console-bind=127.0.0.1,console-hosts=,console-port=0,\
+             databases=16,loglevel=notice,masterauth=,masteruser=,min-replicas-max-lag=10,\
              min-replicas-to-write=0,port=6379,protected-mode=yes,rdb-dialect=auto,replica-announce-ip=,\
              replica-announce-port=0,requirepass=,save=3600 1 300 100 60 10000,sentinel-master-name=mymaster,\
              sentinel-port=0,sentinel-requirepass=,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
@@ -452,6 +469,8 @@ mod tests {
         for (name, value) in [
             ("bind", "127.0.0.1 -::1"),
             ("bind", ""),
+            ("console-bind", "::1"),
+            ("console-bind", "*"),
             ("databases", "1"),
             ("loglevel", "nothing"),
             ("port", "0"),
@@ -477,6 +496,7 @@ mod tests {
     fn invalid_values_get_the_errors_of_redis() {
         for (name, value, reason) in [
             ("bind", "a ".repeat(17).as_str(), "Too many bind addresses specified."),
+            ("console-bind", "0.0.0.0:8889", "argument must be one host name or IP address, without a port"),
             ("databases", "17", "argument must be between 1 and 16 inclusive"),
             ("port", "70000", "argument must be between 0 and 65535 inclusive"),
             ("port", "x", "argument couldn't be parsed into an integer"),

@@ -25,6 +25,7 @@ mod state;
 mod string_enum;
 mod tenant;
 mod testing;
+mod trainer;
 mod user;
 mod version;
 
@@ -41,6 +42,7 @@ pub use rejected::Rejected;
 pub use role::RoleLease;
 pub use state::ClusterState;
 pub use tenant::{Ack, CrossSlot, NewTenant, Tenant, TenantObjective, TenantPlacement, TenantSettings};
+pub use trainer::{ActiveTrainer, EXTERNAL_TRAINER_ROLE};
 pub use user::{Acl, DEFAULT_USER, NewToken, NewUser, Token, User, UserRole};
 pub use version::{
     ACL_VERSION, CROSS_SLOT_VERSION, DEPOSE_VERSION, DISK_HEALTH_VERSION, FULL_CACHE_VERSION,

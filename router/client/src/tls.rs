@@ -26,7 +26,11 @@ use tokio_rustls::TlsConnector;
 ///
 /// The files are read again for each new connection, so certificates can be renewed without a restart.
 #[derive(Clone)]
-pub struct Tls(Arc<Files>);
+pub struct Tls {
+    files: Arc<Files>,
+    /// The name that every server's certificate must have, in place of the host that was dialled.
+    server_name: Option<&'static str>,
+}
 
 struct Files {
     authority: PathBuf,
@@ -88,17 +92,24 @@ impl Tls {
     /// See [`TlsError`]; no error has a word of what a key file holds.
     pub fn read(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Tls, TlsError> {
         let fingerprint = fingerprint(authority, identity);
-        Ok(Tls(Arc::new(Files {
+        let files = Arc::new(Files {
             authority: authority.to_owned(),
             identity: identity.map(|(certificate, key)| (certificate.to_owned(), key.to_owned())),
             current: Mutex::new((Tls::load(authority, identity)?, fingerprint)),
-        })))
+        });
+        Ok(Tls { files, server_name: None })
+    }
+
+    /// Verifies each server's certificate against this name instead of its host, as the members of a cluster do.
+    #[must_use]
+    pub fn with_server_name(self, name: &'static str) -> Tls {
+        Tls { server_name: Some(name), ..self }
     }
 
     /// Returns the configuration for a new connection. While the files are invalid, as between the replacement of a certificate
     /// and that of its key, the previous one stays in use.
     fn configs(&self) -> Configs {
-        let Files { authority, identity, current } = &*self.0;
+        let Files { authority, identity, current } = &*self.files;
         let identity = identity.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
         let fingerprint = fingerprint(authority, identity);
         let (configs, loaded) = &mut *lock(current);
@@ -142,12 +153,12 @@ impl Tls {
     /// # Errors
     /// When the handshake fails, or the certificate that answers is not one of `addr`'s host.
     pub async fn resp(&self, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
-        handshake(self.configs().resp, addr, stream).await
+        handshake(self.configs().resp, self.server_name.unwrap_or(host_of(addr)), stream).await
     }
 
     /// Speaks TLS over a connection to the gRPC port of `addr`, `host:port`.
     pub(crate) async fn grpc(&self, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
-        handshake(self.configs().grpc, addr, stream).await
+        handshake(self.configs().grpc, self.server_name.unwrap_or(host_of(addr)), stream).await
     }
 }
 
@@ -166,8 +177,7 @@ fn fingerprint(authority: &Path, identity: Option<(&Path, &Path)>) -> u64 {
     hasher.finish()
 }
 
-async fn handshake(config: Arc<ClientConfig>, addr: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
-    let host = host_of(addr);
+async fn handshake(config: Arc<ClientConfig>, host: &str, stream: BoxedStream) -> io::Result<BoxedStream> {
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
         io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a valid TLS server name"))
     })?;

@@ -2,7 +2,7 @@
 
 use super::{Rig, START_MS, as_user, new_token, token};
 use crate::guard::{Guarded, METHODS, Method, Scope};
-use predis_access::{DenialEntry, DenialReason};
+use predis_access::{DenialEntry, DenialReason, Service as BuiltIn};
 use predis_io::Peer;
 use predis_meta::{Action, MetaCommand};
 use predis_proto::admin::{
@@ -10,8 +10,9 @@ use predis_proto::admin::{
     UpdateUserRequest, WatchRequest, WhoAmIReply, WhoAmIRequest,
 };
 use predis_resp::Role;
+use predis_rollout::Labels;
 use predis_transport::Caller;
-use predis_types::{Incarnation, NodeId};
+use predis_types::{Incarnation, NodeId, Secret};
 use std::{
     collections::BTreeSet,
     convert::Infallible,
@@ -42,17 +43,21 @@ impl Service<http::Request<Body>> for CountingService {
 
 /// Calls a path with the named user's token. Returns the guard's status code, or OK if the call reached the service.
 async fn call_guard(rig: &Rig, path: &str, caller: &str) -> Code {
+    call_guard_with(rig, path, (!caller.is_empty()).then(|| token(caller))).await
+}
+
+async fn call_guard_with(rig: &Rig, path: &str, token: Option<Secret>) -> Code {
     let reached = std::sync::Arc::new(AtomicUsize::new(0));
     let mut guarded = Guarded::new(&rig.shared.access, CountingService(reached.clone()));
     let mut request = http::Request::builder().uri(path).body(Body::empty()).unwrap();
     request.extensions_mut().insert(Caller { addr: ([10, 0, 0, 9], 5).into(), peer: Peer::Member });
-    if !caller.is_empty() {
-        let header = format!("bearer {}", token(caller).expose()).parse().unwrap();
+    if let Some(token) = token {
+        let header = format!("bearer {}", token.expose()).parse().unwrap();
         request.headers_mut().insert("authorization", header);
     }
     let response = guarded.call(request).await.unwrap();
     let status = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
-    assert_eq!(reached.load(Relaxed), usize::from(status.is_none()), "{path} by {caller:?}");
+    assert_eq!(reached.load(Relaxed), usize::from(status.is_none()), "{path}");
     status.unwrap_or(Code::Ok)
 }
 
@@ -108,6 +113,38 @@ async fn roles_and_tenants_are_checked_against_the_table() {
     assert_eq!(row("Cluster", "Status").scope, Scope::Cluster);
     assert_eq!(row("Users", "Create").scope, Scope::Tenant);
     assert_eq!(row("Audit", "List").role, Role::Admin);
+}
+
+#[tokio::test]
+async fn the_services_of_a_member_may_call_only_what_they_need() {
+    let rig = Rig::with_users().await;
+    let internal = token("a-member");
+    let labels = Labels { internal_token_digest: Some(internal.digest().to_string()), ..Labels::default() };
+    rig.commit(labels.announce(&rig.state(), NodeId(1)).unwrap()).await;
+    rig.shared.access.update(&rig.shared.meta.published());
+    let call = async |method: &str, token: Secret| {
+        call_guard_with(&rig, &format!("/predis.admin.v1.{method}"), Some(token)).await
+    };
+    let viewer = |user: &str| BuiltIn::Viewer(user.to_owned());
+    for (service, method, expected) in [
+        (BuiltIn::Trainer, "Models/Promote", Code::Ok),
+        (BuiltIn::Trainer, "Cluster/SetMode", Code::PermissionDenied),
+        (BuiltIn::Console, "Cluster/Metrics", Code::Ok),
+        (BuiltIn::Console, "Models/Promote", Code::PermissionDenied),
+        (viewer("default"), "Cluster/SetMode", Code::Ok),
+        (viewer("operator"), "Cluster/SetMode", Code::PermissionDenied),
+        (viewer("eve"), "Cluster/Status", Code::PermissionDenied),
+        (viewer("nobody"), "Cluster/WhoAmI", Code::Unauthenticated),
+    ] {
+        assert_eq!(call(method, service.token(&internal)).await, expected, "{method} by {service:?}");
+        assert_eq!(call(method, service.token(&token("a-stranger"))).await, Code::Unauthenticated);
+    }
+    for service in [BuiltIn::Trainer, BuiltIn::Console, viewer("default")] {
+        for method in ["Users/Create", "Users/AddToken", "Config/Set", "Backup/Read", "Models/Collect"] {
+            assert_eq!(call(method, service.token(&internal)).await, Code::PermissionDenied, "{method}");
+        }
+    }
+    assert_eq!(call("Cluster/WhoAmI", internal.clone()).await, Code::Unauthenticated);
 }
 
 #[tokio::test]

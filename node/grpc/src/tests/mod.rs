@@ -8,6 +8,7 @@ mod keep_alive;
 mod lockout;
 mod recover;
 mod replica;
+mod trainers;
 
 use super::{Shared, audit, backup::Backup, change::Admin, cluster, config, guard::Guarded, tenants, users};
 use predis_access::Access;

@@ -88,11 +88,7 @@ pub(crate) fn authenticate(
 fn is_internal_token(context: &NodeContext, presented: &TokenDigest) -> bool {
     let state = context.meta.published().state;
     let own = context.access_config.internal_token.as_ref().map(predis_types::Secret::digest);
-    let published = state
-        .nodes()
-        .keys()
-        .filter_map(|node| TokenDigest::from_hex(&Labels::of(&state, *node).internal_token_digest?));
-    own.into_iter().chain(published).any(|digest| digest.matches(presented))
+    own.into_iter().chain(Labels::internal_tokens(&state)).any(|digest| digest.matches(presented))
 }
 
 /// Returns the credentials with which this node forwards a client's commands.

@@ -4,8 +4,10 @@
 
 pub(crate) mod auth;
 mod config;
+mod console;
 mod denials;
 mod revalidation;
 
 pub use config::AccessConfig;
+pub use console::ConsoleUser;
 pub(crate) use denials::{CommandContext, NoPermission};

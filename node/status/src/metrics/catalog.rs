@@ -346,6 +346,13 @@ catalog! {
         SHADOW_LRU_MEMORY_RATIO = Gauge("predis_shadow_lru_memory_ratio", "ratio", ["tenant"])
             "Multiple of the tenant's memory that LRU would need for the same recent hit ratio. The range \
              is 0.25 (or less) to 8 (or more). Absent until enough reads have been sampled.";
+        LEARNED_ESTIMATE_READS =
+            Gauge("predis_learned_estimate_reads", "reads", ["tenant", "verdict"])
+            "Under allkeys-lru and allkeys-lfu, the sampled reads behind the verdict on the learned policy: \
+             gain, no_gain or loss. It is 0 while the verdict is collecting or unclear.";
+        LEARNED_ESTIMATE_RATIO = Gauge("predis_learned_estimate_ratio", "ratio", ["tenant", "figure"])
+            "What the learned policy would have gained on those reads: the difference in hit_ratio, and \
+             the shares of the misses and of the origin_time that it would have saved. Negative for a loss.";
         SHADOW_ENTRIES = Gauge("predis_shadow_entries", "entries", ["tenant"])
             "Number of entries that a shadow cache holds.";
         SHADOW_DROPPED_TOTAL = Counter("predis_shadow_dropped_total", "requests", ["tenant"])
@@ -377,7 +384,8 @@ catalog! {
 
     "Models and the trainer" {
         TRAINER_ACTIVE = Gauge("predis_trainer_active", "0 or 1", [])
-            "1 while a trainer holds the cluster's trainer lease, which lasts 30 seconds.";
+            "1 while a trainer holds the cluster's trainer lease, which lasts 30 seconds, or while a \
+             standalone node runs its built-in trainer.";
         MODELS = Gauge("predis_models", "models", ["tenant", "status"])
             "Models that the cluster keeps for the tenant, by status: candidate, trial (in an experiment), \
              production, retired, refused or rolled_back.";

@@ -25,6 +25,7 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
     counters(page, &reports, continued);
     beside_redis(page, &reports, continued);
     drift(page, &reports);
+    estimates(page, &reports);
     let by_tenant = |value: fn(&ShadowReport) -> u64| -> Vec<([(&str, &str); 1], u64)> {
         reports.iter().map(|(name, report)| ([("tenant", *name)], value(report))).collect()
     };
@@ -36,6 +37,27 @@ pub(super) fn write(page: &mut Page, running: &Running, continued: &mut Continue
         .iter()
         .filter_map(|(tenant, report)| Some(([("tenant", *tenant)], report.baselines.recent_lru_memory?)));
     page.family(&catalog::SHADOW_LRU_MEMORY_RATIO, &lru_memory.collect::<Vec<_>>());
+}
+
+fn estimates(page: &mut Page, reports: &[(&str, ShadowReport)]) {
+    let mut reads = Vec::new();
+    let mut ratios = Vec::new();
+    for (tenant, report) in reports {
+        let Some(estimate) = report.estimate else { continue };
+        let label = ("tenant", *tenant);
+        let savings = estimate.savings();
+        reads.push(([label, ("verdict", estimate.name())], savings.map_or(0, |savings| savings.reads)));
+        let Some(savings) = savings else { continue };
+        ratios.push(([label, ("figure", "hit_ratio")], savings.hit_ratio));
+        ratios.push(([label, ("figure", "misses")], savings.misses));
+        ratios.extend(savings.origin_time.map(|share| ([label, ("figure", "origin_time")], share)));
+    }
+    if !reads.is_empty() {
+        page.family(&catalog::LEARNED_ESTIMATE_READS, &reads);
+    }
+    if !ratios.is_empty() {
+        page.family(&catalog::LEARNED_ESTIMATE_RATIO, &ratios);
+    }
 }
 
 fn counters(page: &mut Page, reports: &[(&str, ShadowReport)], continued: &mut ContinuedCounters) {

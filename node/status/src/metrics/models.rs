@@ -9,9 +9,6 @@ use predis_meta::{Model, ModelStatus};
 use predis_model::document::short;
 use std::collections::BTreeMap;
 
-/// The role whose lease the active trainer holds.
-const TRAINER: &str = "trainer";
-
 const STATUSES: [ModelStatus; 6] = [
     ModelStatus::Candidate,
     ModelStatus::Trial,
@@ -34,7 +31,7 @@ struct Occurrence<'a> {
 pub(super) fn write(page: &mut Page, running: &Running) {
     let state = running.serving.meta.published().state;
     let now_ms = running.serving.clock.wall_ms();
-    let has_trainer = state.roles().get(TRAINER).is_some_and(|lease| lease.until_ms > now_ms);
+    let has_trainer = state.active_trainer(now_ms).is_some();
     page.family(&catalog::TRAINER_ACTIVE, &[([], u8::from(has_trainer))]);
 
     let mut by_tenant: BTreeMap<&str, TenantModels<'_>> = BTreeMap::new();

@@ -16,12 +16,11 @@ async fn sections_are_given_as_asked() {
     let rig = Rig::new().await;
     let mut client = rig.client();
     let usual = headings(&client.text("INFO").await).join(" ");
-    let expected =
-        "Server Clients Memory Persistence Stats Replication CPU Modules Errorstats Cluster Keyspace";
+    let expected = "Server Clients Memory Persistence Stats Replication CPU Modules Errorstats Cluster Learning Keyspace";
     assert_eq!(usual, expected);
     assert_eq!(headings(&client.text("INFO default").await).join(" "), expected);
     for all in ["INFO all", "INFO everything"] {
-        assert_eq!(headings(&client.text(all).await).len(), 15);
+        assert_eq!(headings(&client.text(all).await).len(), 16);
     }
     let some = client.text("INFO keyspace SERVER nonsense server").await;
     assert_eq!(headings(&some), ["Server", "Keyspace"]);

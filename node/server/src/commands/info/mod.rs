@@ -4,6 +4,7 @@
 //! value of zero or none, only if clients look for that field.
 
 mod device;
+mod learning;
 mod memory;
 mod node;
 mod other_nodes;
@@ -43,7 +44,7 @@ struct Section {
 }
 
 /// All sections, in the order of the reply.
-static SECTIONS: [Section; 15] = [
+static SECTIONS: [Section; 16] = [
     Section {
         needs_cluster_scope: false,
         name: "server",
@@ -127,6 +128,13 @@ static SECTIONS: [Section; 15] = [
         heading: "Cluster",
         is_default: true,
         write: Writer::Local(node::cluster),
+    },
+    Section {
+        needs_cluster_scope: false,
+        name: "learning",
+        heading: "Learning",
+        is_default: true,
+        write: Writer::Combined(learning::write),
     },
     Section {
         needs_cluster_scope: false,

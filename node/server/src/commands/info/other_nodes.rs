@@ -3,7 +3,7 @@
 //! Each primary of the tenant's partitions gets an INFO command at its cluster port, with the client's own credentials. Every
 //! release understands that, so this also works during a rolling upgrade.
 
-use super::Request;
+use super::{Request, learning::ESTIMATE_PREFIX};
 use crate::commands::replication::followed_redis;
 use crate::{clients::session::ListenerKind, error::Error};
 use bytes::Bytes;
@@ -39,6 +39,8 @@ pub(super) struct OtherNodes {
     pub(super) databases: [DatabaseTotals; Database::COUNT],
     /// Set if the tenant is colocated on another node. These figures replace this node's own.
     pub(super) primary: Option<PrimaryFigures>,
+    /// The names and values of that primary's estimate for `learned`. Only it sees the reads.
+    pub(super) estimate: Vec<(String, String)>,
     /// The `replication` section of the primary, if the tenant follows a Redis and the primary is another node.
     pub(super) replication: Option<String>,
     /// The number of partitions whose keys are missing, because they have no primary or it did not reply. `None` if the
@@ -55,7 +57,7 @@ impl OtherNodes {
         }
         let colocated = request.session.colocated_partition();
         let sections: &[&str] =
-            if colocated.is_some() { &["keyspace", "memory", "stats"] } else { &["keyspace"] };
+            if colocated.is_some() { &["keyspace", "memory", "stats", "learning"] } else { &["keyspace"] };
         if request.session.listener != ListenerKind::Proxy || !sections.iter().any(|name| is_requested(name))
         {
             return others;
@@ -77,6 +79,9 @@ impl OtherNodes {
             missing -= primaries.iter().filter(|primary| **primary == Some(*node)).count();
             others.add_databases(&text);
             others.primary = colocated.map(|_| PrimaryFigures::parse(&text));
+            let fields = text.lines().filter(|line| line.starts_with(ESTIMATE_PREFIX));
+            let fields = fields.filter_map(|line| line.split_once(':'));
+            others.estimate = fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         }
         others.missing_partitions = Some(missing);
         others
