@@ -32,7 +32,10 @@ pub use incident::anomalies;
 pub use series::Point;
 pub use snapshot::Cluster;
 pub use watch::{OpenError, Ops};
-pub use web::access::{ConsoleOptions, ConsoleTls, ConsoleTlsError, HostName, InvalidHostName};
+pub use web::access::{
+    ConsoleOptions, ConsoleTls, ConsoleTlsError, Grant, HostName, InvalidHostName, LoginFailure,
+    PasswordServer, Protection,
+};
 
 fn now() -> series::UnixSeconds {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()

@@ -81,6 +81,27 @@ impl Ops {
         poll_interval: Duration,
     ) -> Result<Arc<Ops>, OpenError> {
         let store = Store::open(state_file).map_err(|error| OpenError(error.into()))?;
+        Ops::with_store(cluster, config, store, poll_interval)
+    }
+
+    /// Like [`Ops::open`], but keeps nothing across a restart.
+    ///
+    /// # Errors
+    /// If an exporter is misconfigured.
+    pub fn in_memory(
+        cluster: Cluster,
+        config: Config,
+        poll_interval: Duration,
+    ) -> Result<Arc<Ops>, OpenError> {
+        Ops::with_store(cluster, config, Store::in_memory(), poll_interval)
+    }
+
+    fn with_store(
+        cluster: Cluster,
+        config: Config,
+        store: Store,
+        poll_interval: Duration,
+    ) -> Result<Arc<Ops>, OpenError> {
         let legacy = store.take_legacy();
         let ops = Ops {
             exporters: Exporters::new(&config, &store).map_err(|error| OpenError(error.into()))?,

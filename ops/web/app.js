@@ -145,12 +145,13 @@ async function keepRefreshing(page, main, offline) {
 }
 
 /** @param {string | null} problem */
-function showLogin(problem) {
+async function showLogin(problem) {
   session = null;
   currentPage = null;
   document.title = "Log in · Predis";
-  document.body.replaceChildren(...nodes(loginForm({ problem, onLogin: () => show({ keepsPosition: false }) })));
-  document.querySelector("input")?.focus();
+  const form = await loginForm({ problem, onLogin: () => show({ keepsPosition: false }) });
+  document.body.replaceChildren(...nodes(form));
+  /** @type {HTMLElement | null} */ (form.querySelector("input[type=password]"))?.focus();
 }
 
 /**
@@ -217,5 +218,5 @@ function followLink(event) {
 
 document.addEventListener("click", followLink);
 window.addEventListener("popstate", () => show({ keepsPosition: false }));
-window.addEventListener("unauthenticated", () => session && showLogin("Your session has ended. Log in again."));
+window.addEventListener("unauthenticated", () => void (session && showLogin("Your session has ended. Log in again.")));
 void show({ keepsPosition: false });

@@ -108,7 +108,7 @@ impl ConsoleArgs {
         if bind::is_exposed(listen) && host.parse::<IpAddr>().is_err() {
             allowed_hosts.extend(host.parse::<HostName>().ok());
         }
-        Ok(ConsoleOptions { tls, allowed_hosts })
+        Ok(ConsoleOptions { tls, allowed_hosts, password_server: None })
     }
 }
 

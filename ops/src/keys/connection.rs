@@ -40,6 +40,8 @@ pub(super) enum Credentials {
     Token(Secret),
     /// The `requirepass` of a standalone server.
     Password(Secret),
+    /// The user name and the password with which the viewer has logged in to a standalone server's own console.
+    User(String, Secret),
 }
 
 /// Whether reads count as accesses for eviction.
@@ -123,8 +125,12 @@ impl Connection {
 /// Returns the commands that prepare a connection.
 fn handshake(settings: &Settings) -> Vec<Args> {
     let mut commands = Vec::new();
-    if let Credentials::Token(secret) | Credentials::Password(secret) = &settings.credentials {
-        commands.push(args!["AUTH", secret.expose()]);
+    match &settings.credentials {
+        Credentials::Anonymous => {}
+        Credentials::Token(secret) | Credentials::Password(secret) => {
+            commands.push(args!["AUTH", secret.expose()])
+        }
+        Credentials::User(name, password) => commands.push(args!["AUTH", name, password.expose()]),
     }
     commands.push(args!["CLIENT", "SETNAME", CLIENT_NAME]);
     if settings.database != Database::FIRST {
@@ -143,6 +149,8 @@ fn check_handshake(replies: &[Reply], credentials: &Credentials) -> Result<(), E
         return Err(match (error_code(line), credentials) {
             // An older node may not know CLIENT NO-TOUCH.
             _ if line.starts_with("ERR unknown subcommand") => continue,
+            // An ACL user may lack the permission for CLIENT, without which all else still works.
+            ("NOPERM", Credentials::User(..)) if line.contains("'client|") => continue,
             // The admin API has accepted the viewer without a token, so only `requirepass` can be in the way.
             ("NOAUTH", Credentials::Anonymous) => {
                 Error::SecretRequired("This server requires its password (requirepass).".to_owned())

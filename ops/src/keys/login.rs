@@ -2,7 +2,7 @@
 //!
 //! That is the viewer's login, with two exceptions in which the page asks the viewer for a further secret and sends it with each
 //! request. Only users of the default tenant log in to the console, so another tenant's keys need a token of that tenant. And
-//! a standalone server may ask for `requirepass`, which the admin API does not know.
+//! a standalone server may ask a separate console for `requirepass`, which the admin API does not know.
 
 use super::{connection::Credentials, error::Error};
 use crate::{
@@ -44,10 +44,11 @@ impl Login {
             viewer.require(Permission::ViewValues)?;
             return Ok(Login::to_tenant(console, &tenant, secret).await?);
         }
-        let credentials = match (viewer.token(), secret) {
-            (Some(token), _) => Credentials::Token(token.clone()),
-            (None, Some(password)) => Credentials::Password(password),
-            (None, None) => Credentials::Anonymous,
+        let credentials = match (viewer.password(), viewer.token(), secret) {
+            (Some((user, password)), ..) => Credentials::User(user.to_owned(), password.clone()),
+            (None, Some(token), _) => Credentials::Token(token.clone()),
+            (None, None, Some(password)) => Credentials::Password(password),
+            (None, None, None) => Credentials::Anonymous,
         };
         let admin = viewer.admin()?;
         let (admin, view) = match fetch_view(&admin).await {

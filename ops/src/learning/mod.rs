@@ -9,6 +9,7 @@
 //! The cluster keeps only a model's present status, and forgets its origin when it is rejected. Events and lineage are
 //! therefore kept in the store.
 
+mod estimate;
 mod events;
 mod feed;
 mod lineage;

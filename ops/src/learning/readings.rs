@@ -1,5 +1,6 @@
 //! The learning metrics of a snapshot, by tenant and node.
 
+use super::estimate::Estimate;
 use crate::{
     measure::{EXPERIMENT_ARMS, REDIS_LFU},
     snapshot::Snapshot,
@@ -106,6 +107,8 @@ pub(super) struct NodeReading {
     pub(super) is_in_fallback: bool,
     /// The policy that evicts now. Only reported if the tenant's policy is `learned`.
     pub(super) active_policy: Option<String>,
+    /// What `learned` would save. Only reported under `allkeys-lru` and `allkeys-lfu`.
+    pub(super) estimate: Option<Estimate>,
 }
 
 /// What the nodes report about one tenant, by the node's id.
@@ -161,6 +164,9 @@ impl NodeReading {
             "predis_drift_score" => self.scores.extend(score()),
             "predis_drift_detected_score" => self.detected_scores.extend(score()),
             "predis_policy_stands_in" => self.is_in_fallback = value > 0.0,
+            "predis_learned_estimate_reads" | "predis_learned_estimate_ratio" => {
+                self.estimate.get_or_insert_default().add(sample);
+            }
             "predis_active_policy" => self.active_policy = Some(policy()),
             _ => {}
         }

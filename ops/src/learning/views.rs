@@ -2,6 +2,7 @@
 
 use super::{
     State, Trainer,
+    estimate::Estimate,
     lineage::{Model, without_histories},
     measure::ACTUAL,
     readings::{DriftScores, DriftTest, TenantReading, keep_highest},
@@ -75,6 +76,8 @@ pub(super) struct TenantSummary {
     /// True if a node compares models and policies by origin time, so that a lower hit ratio can be a gain.
     optimizes_origin_time: bool,
     pub(super) has_shadows: bool,
+    /// What `learned` would save under one of Redis's policies, according to the node that has compared the most reads.
+    learned_estimate: Option<Estimate>,
     /// The nodes on which another policy evicts instead of `learned`, by that policy.
     fallbacks: BTreeMap<String, Vec<String>>,
     /// The model in force. It may be the default tenant's.
@@ -209,6 +212,10 @@ impl State {
             readiness: Readiness::of(tenant, nodes),
             optimizes_origin_time: nodes.values().any(|node| node.optimizes_origin_time),
             has_shadows: !policies.is_empty(),
+            learned_estimate: nodes
+                .values()
+                .filter_map(|node| node.estimate.clone())
+                .max_by_key(|estimate| estimate.reads),
             fallbacks,
             production: production
                 .filter(|_| tenant.policy == LEARNED)

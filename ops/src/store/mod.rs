@@ -86,7 +86,6 @@ impl Store {
     }
 
     /// Returns an empty store without a disk.
-    #[cfg(test)]
     pub(crate) fn in_memory() -> Store {
         Store::new(Arc::default(), None)
     }

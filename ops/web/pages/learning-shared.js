@@ -77,12 +77,23 @@ import { badge, quantity } from "../lib/widgets.js";
  */
 
 /**
+ * What `learned` would save under one of Redis's policies.
+ * @typedef {object} Estimate
+ * @property {"collecting" | "unclear" | "gain" | "no_gain" | "loss"} verdict
+ * @property {number} reads
+ * @property {number | null} hit_ratio_gain
+ * @property {number | null} misses_saved
+ * @property {number | null} origin_time_saved
+ */
+
+/**
  * @typedef {object} TenantSummary
  * @property {string} name
  * @property {string} policy
  * @property {"other_policy" | "no_shadows" | "no_reads" | "not_full" | "learning"} readiness
  * @property {boolean} optimizes_origin_time
  * @property {boolean} has_shadows
+ * @property {Estimate | null} learned_estimate
  * @property {Record<string, string[]>} fallbacks
  * @property {Model | null} production
  * @property {Model | null} experiment
@@ -216,6 +227,25 @@ export function fallbackText(tenant) {
 }
 
 /**
+ * Says what `learned` would save a tenant that has one of Redis's policies, or returns `null` if that is not estimated.
+ * @param {TenantSummary} tenant
+ * @returns {Content}
+ */
+export function estimateText({ learned_estimate: estimate }) {
+  if (!estimate) return null;
+  const { verdict, misses_saved: misses, origin_time_saved: originTime } = estimate;
+  if (verdict === "collecting") return "What learned would save is not known yet. That takes a full cache and more reads.";
+  if (misses === null) return "So far, the difference between learned and this policy could be chance.";
+  const conclusion = { gain: "would do better", no_gain: "would gain nothing", loss: "would do worse", unclear: "" }[verdict];
+  return [
+    h("strong", null, `The policy learned ${conclusion}: `),
+    originTime !== null && [relativeChange(-originTime), " origin time, "],
+    [relativeChange(-misses), " misses, ", quantity(estimate.hit_ratio_gain, "points"), " of hit ratio"],
+    `, in a simulation of ${estimate.reads.toLocaleString("en-US")} sampled reads.`,
+  ];
+}
+
+/**
  * Says why a tenant learns nothing and what to do about it, or returns `null` if it learns.
  * @param {TenantSummary} tenant
  * @returns {Content}
@@ -226,6 +256,7 @@ export function obstacle({ name, policy, readiness }) {
       return [
         `Tenant ${name} evicts by ${policy}, which does not learn. To switch, run `,
         h("code", null, `predis ctl tenants update ${name} --policy learned`),
+        name === "default" && [", or set ", h("code", null, "maxmemory-policy learned"), " on a standalone server"],
         ".",
       ];
     case "no_shadows":

@@ -10,6 +10,7 @@ import { driftChart, driftTests } from "./learning-drift.js";
 import {
   CHARTED_POLICIES,
   bounds,
+  estimateText,
   exposure,
   fallbackText,
   gainOverLru,
@@ -46,8 +47,10 @@ function tenantPicker(page, { names, current }) {
 /** @param {TenantDetail} tenant */
 function notices(tenant) {
   const cause = obstacle(tenant);
+  const estimate = estimateText(tenant);
   const fallback = fallbackText(tenant);
   return [
+    estimate && notice("info", estimate),
     cause && notice("info", cause),
     fallback &&
       notice(

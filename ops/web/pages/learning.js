@@ -4,7 +4,7 @@ import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { card, empty, properties, quantity, time } from "../lib/widgets.js";
 import { renderModel } from "./learning-model.js";
-import { exposure, fallbackText, gainOverLru, modelLink, obstacle, outcome, tenantUrl } from "./learning-shared.js";
+import { estimateText, exposure, fallbackText, gainOverLru, modelLink, obstacle, outcome, tenantUrl } from "./learning-shared.js";
 import { renderTenant } from "./learning-tenant.js";
 
 /** @import { Content } from "../lib/dom.js" */
@@ -56,6 +56,7 @@ function summary(page, { trainer, tenants }) {
             ? "None; no trainer is running"
             : "None running",
     }),
+    main.learned_estimate && h("p", null, estimateText(main)),
     main.readiness !== "learning" && h("p", { class: "note" }, obstacle(main)),
   ];
 }

@@ -7,13 +7,14 @@ import { h } from "../lib/dom.js";
 const RETRY_MS = 3000;
 
 /**
- * Exchanges a token for a session cookie.
- * @param {string} token
+ * Exchanges a token or a password for a session cookie.
+ * @param {HTMLInputElement[]} inputs
  */
-async function logIn(token) {
+async function logIn(inputs) {
+  const body = new URLSearchParams(inputs.map(({ name, value }) => [name, value]));
   let response;
   try {
-    response = await fetch("/login", { method: "POST", body: new URLSearchParams({ token }), redirect: "manual" });
+    response = await fetch("/login", { method: "POST", body, redirect: "manual" });
   } catch {
     throw new ApiError(0, "The console does not respond.");
   }
@@ -21,7 +22,7 @@ async function logIn(token) {
     throw new ApiError(response.status, `Cannot log in: ${(await response.text()).trim() || response.statusText}`);
   }
   if (!(await hasSession())) {
-    throw new ApiError(401, "The token is valid, but the browser did not keep the login. Allow cookies for this site.");
+    throw new ApiError(401, "The login is valid, but the browser did not keep it. Allow cookies for this site.");
   }
 }
 
@@ -29,6 +30,17 @@ async function logIn(token) {
 function hasSession() {
   return get("/api/session").then(
     () => true,
+    () => false,
+  );
+}
+
+/**
+ * Returns true if the console is part of a standalone server, and so takes its passwords.
+ * @returns {Promise<boolean>}
+ */
+function takesPasswords() {
+  return get("/login").then(
+    (method) => /** @type {{ takes_passwords: boolean }} */ (method).takes_passwords,
     () => false,
   );
 }
@@ -57,22 +69,25 @@ async function retryWhileShown(form, onLogin) {
  * @param {object} options
  * @param {string | null} options.problem Why the page is shown, unless the viewer simply has not logged in yet.
  * @param {() => unknown} options.onLogin Called when the viewer has been admitted.
- * @returns {HTMLElement}
+ * @returns {Promise<HTMLElement>}
  */
-export function loginForm({ problem, onLogin }) {
-  const token = h("input", { name: "token", type: "password", required: true, autocomplete: "current-password" });
+export async function loginForm({ problem, onLogin }) {
+  const hasPasswords = await takesPasswords();
+  const user = h("input", { name: "user", placeholder: "default", autocomplete: "username", autocapitalize: "none" });
+  const name = hasPasswords ? "password" : "token";
+  const secret = h("input", { name, type: "password", required: true, autocomplete: "current-password" });
   const alert = h("p", { class: "notice bad", role: "alert", hidden: problem === null }, problem);
   const button = h("button", { class: "primary" }, "Log in");
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     button.disabled = true;
     try {
-      await logIn(token.value);
+      await logIn(hasPasswords ? [user, secret] : [secret]);
       onLogin();
     } catch (error) {
       alert.textContent = messageOf(error);
       alert.hidden = false;
-      token.select();
+      secret.select();
     } finally {
       button.disabled = false;
     }
@@ -82,10 +97,15 @@ export function loginForm({ problem, onLogin }) {
     { class: "card", method: "post", action: "/login", onsubmit: submit },
     h("h1", null, "Log in"),
     alert,
-    h("label", { class: "field" }, "Operator or admin token", token),
+    hasPasswords && h("label", { class: "field" }, "User", user),
+    h("label", { class: "field" }, hasPasswords ? "Password" : "Operator or admin token", secret),
     button,
-    h("p", { class: "note" }, "The cluster verifies your token, and your role decides what you can do. An admin creates one with:"),
-    h("code", null, "predis ctl users create NAME --role operator"),
+    hasPasswords
+      ? h("p", { class: "note" }, "Enter what you would send with AUTH. For the password of requirepass, leave the user empty.")
+      : [
+          h("p", { class: "note" }, "The cluster verifies your token, and your role decides what you can do. An admin creates one with:"),
+          h("code", null, "predis ctl users create NAME --role operator"),
+        ],
   );
   if (problem !== null) void retryWhileShown(form, onLogin);
   return h("main", { class: "login" }, h("p", { class: "brand" }, "Predis"), form);

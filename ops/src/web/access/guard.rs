@@ -63,8 +63,8 @@ enum Rejection {
     #[error("forbidden: the request has no valid Host header")]
     InvalidHost,
     #[error(
-        "forbidden: the host name {0} is not allowed; start `predis ops` with --allow-host {0}, or open the console \
-         at localhost or an IP address"
+        "forbidden: the host name {0} is not allowed; start `predis ops` with --allow-host {0}, list it in a \
+         standalone server's console-hosts, or open the console at localhost or an IP address"
     )]
     UnknownHost(HostName),
     #[error("forbidden: cross-origin requests are rejected")]
@@ -205,7 +205,7 @@ mod tests {
 
     fn guard(listen: &str, names: &[&str]) -> Guard {
         let allowed_hosts = names.iter().map(|name| name.parse().unwrap()).collect();
-        Guard::new(&ConsoleOptions { tls: None, allowed_hosts }, listen.parse().unwrap())
+        Guard::new(&ConsoleOptions { allowed_hosts, ..ConsoleOptions::default() }, listen.parse().unwrap())
     }
 
     fn loopback() -> Guard {

@@ -26,6 +26,12 @@ pub(super) enum Role {
 #[derive(Clone)]
 pub(super) enum Credentials {
     Token(Secret),
+    /// The password of a standalone server's user, and the token that the server has provided for it.
+    Password {
+        user: String,
+        password: Secret,
+        admin_token: Secret,
+    },
     /// No token, from this machine.
     LocalAnonymous,
     /// No token, from the network. This is accepted only on a cluster without users.
@@ -33,9 +39,10 @@ pub(super) enum Credentials {
 }
 
 impl Credentials {
+    /// Returns the token for the admin API.
     pub(super) fn token(&self) -> Option<&Secret> {
         match self {
-            Credentials::Token(token) => Some(token),
+            Credentials::Token(token) | Credentials::Password { admin_token: token, .. } => Some(token),
             Credentials::LocalAnonymous | Credentials::RemoteAnonymous => None,
         }
     }
@@ -159,7 +166,8 @@ fn admit(caller: WhoAmIReply, credentials: &Credentials) -> Result<Identity, Sta
             )));
         }
     };
-    Ok(Identity { user: (!caller.is_anonymous).then_some(caller.user), role })
+    let is_named = !caller.is_anonymous || matches!(credentials, Credentials::Password { .. });
+    Ok(Identity { user: is_named.then_some(caller.user), role })
 }
 
 /// Finds the role by trying calls that need it, for a node without `WhoAmI`.

@@ -4,7 +4,7 @@ use super::{
     Access, Permission, Viewer,
     guard::Arrival,
     identity::{Credentials, Role, Verifier},
-    sessions::Session,
+    sessions::{Refusal, Session},
 };
 use crate::web::{ApiError, Console, assets};
 use axum::{
@@ -20,7 +20,7 @@ use serde::Serialize;
 
 pub(crate) fn routes() -> Router<Console> {
     Router::new()
-        .route("/login", post(log_in))
+        .route("/login", get(login_method).post(log_in))
         .route("/logout", post(log_out))
         .route("/api/session", get(session))
 }
@@ -29,6 +29,16 @@ pub(crate) fn routes() -> Router<Console> {
 pub(crate) async fn page(viewer: Result<Viewer, ApiError>) -> Response {
     let status = if viewer.is_ok() { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
     (status, assets::shell()).into_response()
+}
+
+/// The reply of `GET /login`, from which the login form learns which fields it needs.
+#[derive(Serialize)]
+struct LoginMethod {
+    takes_passwords: bool,
+}
+
+async fn login_method(State(console): State<Console>) -> Json<LoginMethod> {
+    Json(LoginMethod { takes_passwords: console.access.password_server.is_some() })
 }
 
 /// The reply of `/api/session`.
@@ -71,8 +81,19 @@ async fn log_in(
     form: Bytes,
 ) -> Result<Response, ApiError> {
     // The form is parsed whatever its content type, which scripts do not always set.
-    let token = form_urlencoded::parse(&form).find(|(name, _)| name == "token").unwrap_or_default().1;
-    let id = console.access.log_in(Secret::new(token.trim()), &console.ops).await?;
+    let field =
+        |wanted| form_urlencoded::parse(&form).find(|(name, _)| name == wanted).map(|(_, value)| value);
+    let access = &console.access;
+    access.check_protected_mode(arrival.reach)?;
+    let id = match field("password") {
+        Some(password) => {
+            let user = field("user").unwrap_or_default();
+            access
+                .open_session(access.check_password(user.trim(), Secret::new(password))?, &console.ops)
+                .await?
+        }
+        None => access.log_in(Secret::new(field("token").unwrap_or_default().trim()), &console.ops).await?,
+    };
     console.access.log_out(&headers);
     let cookie = console.access.set_cookie(Some(&id), arrival);
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response())
@@ -93,7 +114,34 @@ impl Access {
         if token.expose().is_empty() {
             return Err(ApiError::unauthorized("enter the token of an operator or admin"));
         }
-        let session = Session::new(Credentials::Token(token));
+        self.open_session(Credentials::Token(token), verifier).await
+    }
+
+    /// Verifies the password of a user, which is `default` if the name is empty.
+    fn check_password(&self, user: &str, password: Secret) -> Result<Credentials, ApiError> {
+        let Some(server) = &self.password_server else {
+            return Err(ApiError::unauthorized(
+                "this console takes no passwords: enter the token of an operator or admin",
+            ));
+        };
+        let user = if user.is_empty() { "default" } else { user };
+        let Some(outcome) = self.failed_logins.attempt(|| server.log_in(user, &password)) else {
+            return Err(ApiError::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many logins have failed: try again in a few seconds",
+            ));
+        };
+        let grant = outcome.map_err(Refusal::from)?;
+        Ok(Credentials::Password { user: grant.user, password, admin_token: grant.admin_token })
+    }
+
+    /// Returns the id of a new session, if the cluster admits the credentials.
+    async fn open_session(
+        &self,
+        credentials: Credentials,
+        verifier: &impl Verifier,
+    ) -> Result<Secret, ApiError> {
+        let session = Session::new(credentials);
         session.admit(verifier).await?;
         let bits = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new()).map_err(|_| {
             ApiError::unavailable("cannot create a session: the system's random number generator failed")

@@ -3,12 +3,14 @@
 //! ```text
 //! connection --> server: TLS, timeouts --> guard: host, origin, body size --> Viewer: session and role --> handler
 //! ```
-//! The console has no users of its own. The cluster verifies each viewer's token, and every action runs with that token.
+//! The console has no users of its own. The cluster verifies each viewer's token, and every action runs with that token. A
+//! console within a standalone server also takes that server's passwords.
 
 mod guard;
 mod hosts;
 mod identity;
 mod login;
+mod passwords;
 mod server;
 mod sessions;
 mod stall;
@@ -19,12 +21,14 @@ mod viewer;
 
 pub use hosts::{HostName, InvalidHostName};
 pub(crate) use login::{page, routes};
+pub use passwords::{Grant, LoginFailure, PasswordServer, Protection};
 pub use tls::{ConsoleTls, ConsoleTlsError};
 pub(crate) use viewer::{Permission, Viewer};
 
 use guard::Guard;
+use passwords::FailureLimit;
 use sessions::Sessions;
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 use tokio::net::TcpListener;
 
 /// How the console can be reached. The default is plain HTTP, at `localhost` or an IP address.
@@ -34,6 +38,8 @@ pub struct ConsoleOptions {
     pub tls: Option<ConsoleTls>,
     /// The host names at which the console may be opened, besides `localhost` and IP addresses.
     pub allowed_hosts: Vec<HostName>,
+    /// The standalone server whose passwords protect the console.
+    pub password_server: Option<Arc<dyn PasswordServer>>,
 }
 
 impl ConsoleOptions {
@@ -53,6 +59,8 @@ pub(crate) struct Access {
     guard: Guard,
     tls: Option<ConsoleTls>,
     sessions: Sessions,
+    password_server: Option<Arc<dyn PasswordServer>>,
+    failed_logins: FailureLimit,
     /// The name includes the port, because browsers share cookies between the ports of a host.
     cookie_name: String,
 }
@@ -64,6 +72,8 @@ impl Access {
             guard: Guard::new(&options, addr),
             tls: options.tls,
             sessions: Sessions::default(),
+            password_server: options.password_server,
+            failed_logins: FailureLimit::default(),
             cookie_name: format!("predis_session_{}", addr.port()),
         }
     }

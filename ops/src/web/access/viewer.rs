@@ -4,6 +4,7 @@ use super::{
     Access,
     guard::{Arrival, Reach},
     identity::{Credentials, Role, Verifier},
+    passwords::{LoginFailure, Protection},
     sessions::{Admission, Refusal, Session},
 };
 use crate::web::{ApiError, Console};
@@ -13,6 +14,7 @@ use axum::{
 };
 use predis_client::AdminChannel;
 use predis_types::Secret;
+use std::sync::Arc;
 
 /// Something that not every viewer may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +33,15 @@ pub(crate) struct Viewer {
     credentials: Credentials,
     admission: Admission,
     is_logged_in: bool,
+    /// False for a user whose ACL rules allow reading, but no change of the server's settings.
+    may_operate: bool,
 }
 
 impl Viewer {
+    fn new(credentials: Credentials, admission: Admission) -> Viewer {
+        Viewer { credentials, admission, is_logged_in: false, may_operate: true }
+    }
+
     /// Returns the user's name. It is `None` without a token, and if the nodes are too old to report it.
     pub(crate) fn user(&self) -> Option<&str> {
         self.admission.identity.user.as_deref()
@@ -42,15 +50,23 @@ impl Viewer {
     /// Returns the name for audit entries, in the form that the cluster's own audit log uses.
     pub(crate) fn actor(&self) -> String {
         match (self.user(), self.token()) {
+            (Some("default"), _) | (None, None) => "default".to_owned(),
             (Some(user), _) => format!("user:{user}"),
             (None, Some(_)) => "unknown user".to_owned(),
-            (None, None) => "default".to_owned(),
         }
     }
 
-    /// Returns the viewer's own token, if it has presented one.
+    /// Returns the viewer's own token for the admin API, if it has one.
     pub(crate) fn token(&self) -> Option<&Secret> {
         self.credentials.token()
+    }
+
+    /// Returns the user name and the password for RESP, if the viewer has logged in with them.
+    pub(crate) fn password(&self) -> Option<(&str, &Secret)> {
+        match &self.credentials {
+            Credentials::Password { user, password, .. } => Some((user, password)),
+            _ => None,
+        }
     }
 
     /// Returns a channel to the admin API that presents the viewer's own token.
@@ -96,8 +112,11 @@ impl Viewer {
         if self.is_read_only() {
             return Some(
                 "this console is read-only and shows no values, because it can be reached beyond loopback and the \
-                 cluster has no users; create one with `predis ctl users create`, and log in",
+                 cluster has no users; create one with `predis ctl users create` or set requirepass, and log in",
             );
+        }
+        if permission == Permission::Operate && !self.may_operate {
+            return Some("this needs the ACL rule +config|set");
         }
         (permission == Permission::Administer && self.role() != Role::Admin)
             .then_some("this needs the admin role")
@@ -125,6 +144,15 @@ impl From<Refusal> for ApiError {
     }
 }
 
+impl From<LoginFailure> for Refusal {
+    fn from(failure: LoginFailure) -> Refusal {
+        match failure {
+            LoginFailure::NotServing => Refusal::Unverified(failure.to_string()),
+            _ => Refusal::Denied(failure.to_string()),
+        }
+    }
+}
+
 impl Access {
     /// Identifies a viewer by its bearer token, or else by its cookie, or else as anonymous.
     pub(super) async fn viewer(
@@ -133,6 +161,7 @@ impl Access {
         reach: Reach,
         verifier: &impl Verifier,
     ) -> Result<Viewer, Refusal> {
+        self.check_protected_mode(reach)?;
         if let Some(token) = bearer_token(headers) {
             let known = self.sessions.bearers.get(&token);
             let session = known.clone().unwrap_or_else(|| Session::new(Credentials::Token(token.clone())));
@@ -140,22 +169,54 @@ impl Access {
             if known.is_none() {
                 self.sessions.bearers.insert(&token, session);
             }
-            return Ok(Viewer { credentials: Credentials::Token(token), admission, is_logged_in: false });
+            return Ok(Viewer::new(Credentials::Token(token), admission));
         }
         if let Some(id) = self.cookie(headers)
             && let Some(session) = self.sessions.logins.get(&id)
         {
             // A denial ends the login for good, even if the user is enabled again later.
-            let admission =
-                session.admit(verifier).await.inspect_err(|_| self.sessions.logins.remove(&id))?;
-            return Ok(Viewer { credentials: session.credentials.clone(), admission, is_logged_in: true });
+            return self.resume(&session, verifier).await.inspect_err(|_| self.sessions.logins.remove(&id));
+        }
+        if let Some(server) = &self.password_server
+            && server.protection().ok_or(LoginFailure::NotServing)? == Protection::Password
+        {
+            return Err(Refusal::Denied("this server has a password: log in with it".to_owned()));
         }
         let session = match reach {
             Reach::Loopback => &self.sessions.local_anonymous,
             Reach::Network => &self.sessions.remote_anonymous,
         };
         let admission = session.admit(verifier).await?;
-        Ok(Viewer { credentials: session.credentials.clone(), admission, is_logged_in: false })
+        Ok(Viewer::new(session.credentials.clone(), admission))
+    }
+
+    /// Rejects a request from beyond loopback if the server would reject such a client.
+    pub(super) fn check_protected_mode(&self, reach: Reach) -> Result<(), Refusal> {
+        let protection = self.password_server.as_ref().and_then(|server| server.protection());
+        if reach == Reach::Network && protection == Some(Protection::ProtectedMode) {
+            return Err(Refusal::Denied(
+                "the server has no password and is in protected mode, but this console can be reached beyond \
+                 loopback: set requirepass, and log in with it"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Admits the viewer of a login. A password is verified each time, so a change of it ends the login at once.
+    async fn resume(&self, session: &Arc<Session>, verifier: &impl Verifier) -> Result<Viewer, Refusal> {
+        let may_operate = match (&session.credentials, &self.password_server) {
+            (Credentials::Password { user, password, .. }, Some(server)) => {
+                match server.log_in(user, password) {
+                    // The history is most useful while the server is in trouble.
+                    Err(LoginFailure::NotServing) => false,
+                    grant => grant?.may_operate,
+                }
+            }
+            _ => true,
+        };
+        let admission = session.admit(verifier).await?;
+        Ok(Viewer { credentials: session.credentials.clone(), admission, is_logged_in: true, may_operate })
     }
 
     /// Returns the value of the session cookie.
