@@ -15,10 +15,15 @@ const UNLIMITED: u64 = 1 << 60;
 
 /// The budget that this process's memory limit allows, if it has one. Logs it.
 pub(super) fn memory_budget() -> Option<u64> {
-    let limit = memory_limit(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)?;
+    let limit = own_memory_limit()?;
     let budget = budget_within(limit);
     tracing::info!(limit = %HumanBytes(limit), budget = %HumanBytes(budget), "--memory is not set: the memory budget is derived from the container's limit");
     Some(budget)
+}
+
+/// Returns this process's memory limit in bytes, if it has one.
+pub(crate) fn own_memory_limit() -> Option<u64> {
+    memory_limit(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 
 /// Returns the budget for a limit. Below 640 MiB, the fixed costs make it less than three quarters.

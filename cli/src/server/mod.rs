@@ -3,7 +3,7 @@
 pub(crate) mod access;
 mod admin_token;
 pub(crate) mod bind;
-mod container;
+pub(crate) mod container;
 pub(crate) mod control;
 pub(crate) mod device;
 pub(crate) mod founding;

@@ -4,6 +4,7 @@
 //! invocation.rs: is this command line meant for us?
 //!   -> settings.rs: redis.conf and flags -> process.rs: daemonize, log -> directories.rs -> ports.rs, join.rs: addresses
 //!   -> boot -> import.rs, redis_files.rs: dump.rdb and Redis's append-only file -> serve until a signal or SHUTDOWN
+//!        '-> services/: the built-in trainer and console
 //! ```
 
 mod directories;
@@ -13,6 +14,7 @@ mod join;
 mod ports;
 mod process;
 mod redis_files;
+mod services;
 mod settings;
 
 pub(crate) use settings::PROTECTED_MODE_VARIABLE;
@@ -33,6 +35,7 @@ use predis_redis_conf::Arguments;
 use predis_runtime::{allocator, threads};
 use predis_server::standalone::redis_primary;
 use process::Process;
+use services::{Console, ConsolePort, Host, supervise_trainer};
 use settings::Settings;
 use std::{ffi::OsString, time::Duration};
 
@@ -54,6 +57,9 @@ const STARTER_WAIT: Duration = Duration::from_secs(5);
       --protected-mode <yes|no>     Without a password, accept only local clients [default: yes]
       --maxmemory <SIZE>            Memory limit for keys, such as 100mb
       --maxmemory-policy <POLICY>   What to evict at the limit [default: noeviction]
+      --built-in-trainer <yes|no>   Train and test models while the policy is learned [default: yes]
+      --console-port <PORT>         Serve the web console on this port, such as 8889
+      --console-bind <ADDRESS>      Address of the console [default: 127.0.0.1]
       --save <SECONDS CHANGES>...   When to take snapshots; \"\" for never [default: 3600 1 300 100 60 10000]
       --appendonly <yes|no>         Record every write in an append-only log [default: no]
       --appendfsync <POLICY>        When to sync the log to disk: always, everysec or no [default: everysec]
@@ -80,6 +86,7 @@ Examples:
   predis standalone
   predis standalone /etc/redis/redis.conf --daemonize no
   predis standalone --port 6380 --dir cache --maxmemory 100mb --maxmemory-policy allkeys-lru --save \"\"
+  predis standalone --maxmemory 1gb --maxmemory-policy learned --console-port 8889
   predis standalone --port 6381 --dir replica --join 127.0.0.1:6379")]
 pub(crate) struct StandaloneArgs {
     /// A redis.conf, then directives as flags; `-` also reads directives from standard input
@@ -131,6 +138,7 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
         opened = directories::open(&settings) => opened?,
         _ = signals.next() => return Ok(()),
     };
+    let console_port = ConsolePort::open(&settings)?;
     process.write_pidfile(&settings.conf);
     let boot = async {
         if let Some(primary) = &settings.server.replicaof {
@@ -161,6 +169,8 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     let mut log_level = standalone.watch_settings();
     let log_filter = process.log_filter();
     let status = node.status().clone();
+    let host = Host::new(&node, &settings, storage);
+    let mut console = Console::new(host.clone(), console_port);
     let stop = tokio::select! {
         stop = operate(&mut node, &settings, import, process, hangups) => stop,
         () = stop_signal(&mut signals, &status) => Stop::Requested,
@@ -169,8 +179,12 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
             Stop::Requested
         }
         never = log_filter.follow(&mut log_level) => match never {},
+        never = supervise_trainer(host, &standalone) => match never {},
+        never = console.supervise() => match never {},
     };
     process.notify_stopping();
+    // A console that outlived the node would record its stop as an outage.
+    console.stop().await;
     match stop {
         Stop::Requested => server::shut_down(node, None, signals, Duration::ZERO).await,
         Stop::Ended(ending) => server::shut_down(node, Some(ending), signals, Duration::ZERO).await,
