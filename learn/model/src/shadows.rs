@@ -273,6 +273,7 @@ impl Shadows {
         self.caches_mut().for_each(|cache| cache.pool().ignore_costs(ignores_costs));
         let objective = self.objective();
         self.estimator.iter_mut().for_each(|estimator| estimator.set_objective(objective));
+        self.delay_experiment_while_filling(pool);
         let (drifts, mut count) = (self.drifts, 0);
         pool.learn_with(|seen| count = self.see(seen, allowance, now_ms));
         if self.drifts != drifts {
@@ -289,6 +290,17 @@ impl Shadows {
         }
         self.pace(count, allowance);
         pool.set_shadow_share(self.share);
+    }
+
+    /// After a failover, the shadow caches fill long after the real one. Until they evict, the arms of an experiment have the same
+    /// hits, which the trainer would take for proof that the model is no better.
+    fn delay_experiment_while_filling(&mut self, pool: &Pool) {
+        if self.lru().evictions() > 0 || pool.used() < self.budget / 10 * 9 {
+            return;
+        }
+        let reads = WARM_UP_READS_PER_ENTRY * self.entries().max(MIN_ENTRIES) as u64;
+        let arms = self.runners.iter_mut().filter(|runner| !matches!(runner.kind, ShadowKind::Policy(_)));
+        arms.for_each(|arm| arm.warm_up_reads = reads);
     }
 
     fn caches_mut(&mut self) -> impl Iterator<Item = &mut Miniature> {

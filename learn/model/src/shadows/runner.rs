@@ -64,7 +64,7 @@ pub(super) struct Runner {
     pub(super) kind: ShadowKind,
     pub(super) cache: Miniature,
     /// The number of reads that remain of the warm-up, during which none counts.
-    warm_up_reads: u64,
+    pub(super) warm_up_reads: u64,
     reads: Reads,
     hits: Reads,
     block_hits: Reads,

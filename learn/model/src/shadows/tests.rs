@@ -132,6 +132,18 @@ fn both_arms_of_an_experiment_begin_equal() {
 }
 
 #[test]
+fn a_new_primary_counts_no_reads_of_an_experiment_until_its_shadows_are_full() {
+    let mut rig = Rig::new(PolicyKind::Learned, 1_000);
+    rig.shadows.set_candidate(Some(&Model::start()));
+    (10_000..12_000).for_each(|key| _ = rig.cache.read(mix64(key), 1));
+    for first in (0..4_000).step_by(100) {
+        rig.shadows.follow(rig.cache.pool(), 1_000, 0);
+        rig.ask(first..first + 100);
+        assert_eq!(rig.score(ShadowKind::Candidate).requests > 0, first >= 3_000, "{first}");
+    }
+}
+
+#[test]
 fn the_replaced_model_is_simulated_until_the_probation_ends() {
     let mut rig = Rig::new(PolicyKind::Learned, 1_000);
     rig.ask(skewed(10_000, 5_000));
