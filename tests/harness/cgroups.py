@@ -35,12 +35,16 @@ class MemoryGroup:
             pytest.skip(f"needs the right to create a cgroup: {error}")
         cleanup.callback(self.path.rmdir)
         is_v2 = (self.path / "memory.max").exists()
-        (self.path / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(str(limit_mib << 20))
+        self.limit = self.path / ("memory.max" if is_v2 else "memory.limit_in_bytes")
+        self.set_limit(limit_mib)
         swap = self.path / ("memory.swap.max" if is_v2 else "memory.swappiness")
         if swap.exists():
             swap.write_text("0")
         self.events = self.path / ("memory.events" if is_v2 else "memory.oom_control")
         self.launcher = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', self.path / "cgroup.procs"]
+
+    def set_limit(self, limit_mib):
+        self.limit.write_text(str(limit_mib << 20))
 
     def oom_kills(self):
         return int(dict(line.split() for line in self.events.read_text().splitlines())["oom_kill"])

@@ -1,0 +1,1 @@
+"""The trainer and the console that are built into a standalone server."""
