@@ -88,7 +88,7 @@ class Dogpile:
 
 
 def main() -> None:
-    """Writes each request's origin time and response time in milliseconds, and whether its session or lock was lost."""
+    """Writes each request's origin time and response time in ms, whether it lost its session or lock, its reads and misses."""
     framework, port, rate, requests, results = sys.argv[1:]
     app = Django(int(port)) if framework == "django" else Dogpile(int(port))
     cookies: dict[int, str] = {}
@@ -106,7 +106,8 @@ def main() -> None:
             is_lost = True
         if int(new_user) >= 0:
             cookies[int(new_user)] = app.log_in(int(new_user))
-        return [1e3 * request_state.origin_s, 1e3 * (time.perf_counter() - began), is_lost]
+        reads, misses = 1 + (cookie is not None), is_lost + (request_state.origin_s > 0)
+        return [1e3 * request_state.origin_s, 1e3 * (time.perf_counter() - began), is_lost, reads, misses]
 
     began = time.monotonic()
     futures = []

@@ -24,12 +24,14 @@ cache = ActiveSupport::Cache.lookup_store(
 )
 clock = -> { Process.clock_gettime(Process::CLOCK_MONOTONIC) }
 
-# Returns the origin time and the response time in milliseconds, and whether the session was lost.
+# Returns the origin time and the response time in milliseconds, whether the session was lost, and the reads and misses.
 handle = lambda do |line|
   key, cost_s, new_user, returning_user = line.split
   began = clock.call
   origin_s = 0.0
+  renders = 0
   render = lambda do |share, size|
+    renders += 1
     render_began = clock.call
     sleep(share * cost_s.to_f)
     origin_s += clock.call - render_began
@@ -42,7 +44,9 @@ handle = lambda do |line|
     render.call(0.5, PAGE_BYTES)
   end
   cache.write("_session_id:#{new_user}", { "user" => "u" * 300 }) if new_user != "-1"
-  [1e3 * origin_s, 1e3 * (clock.call - began), is_lost ? 1 : 0]
+  lost = is_lost ? 1 : 0
+  reads = (returning_user == "-1" ? 1 : 2) + (renders.zero? ? 0 : ROWS)
+  [1e3 * origin_s, 1e3 * (clock.call - began), lost, reads, renders + lost]
 end
 
 Thread.abort_on_exception = true

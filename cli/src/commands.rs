@@ -25,6 +25,7 @@ use predis_replay as replay;
 #[command(name = "predis", version = crate::version::VERSION, about, propagate_version = true)]
 #[command(after_help = "Examples:
   predis standalone                                  # replace one Redis, on port 6379
+  predis estimate 127.0.0.1:6379                     # see what Predis would gain over that Redis
   predis up                                          # start a local three-node cluster
   predis ctl --addr 127.0.0.1:7201 cluster status    # check that cluster
   predis bench --addr 127.0.0.1:7001 --cluster       # benchmark it
@@ -72,6 +73,7 @@ enum Command {
     Doctor(doctor::DoctorArgs),
     /// Collect versions, licences, metrics and findings into a directory for an audit.
     Evidence(ctl::evidence::EvidenceArgs),
+    Estimate(replay::EstimateArgs),
     Replay(replay::ReplayArgs),
     Train(replay::TrainArgs),
     Trainer(crate::trainer::TrainerArgs),
@@ -114,6 +116,7 @@ impl Cli {
             Command::Certs(args) => certs::run(&args),
             Command::AppendLog(command) => append_log::run(&command),
             Command::Config(args) => config::run(args),
+            Command::Estimate(args) => replay::estimate(&args),
             Command::Replay(args) => logging::init(logging::Format::Text).and_then(|()| replay::run(&args)),
             Command::Train(args) => logging::init(logging::Format::Text).and_then(|()| replay::train(&args)),
             Command::Trainer(args) => crate::trainer::run(&args),

@@ -1,6 +1,7 @@
 //! What all subcommands of `predis` share: failures and exit statuses, output, logging, signals and key files.
 
 pub mod addresses;
+pub mod duration;
 pub mod failure;
 pub mod home;
 pub mod key_file;

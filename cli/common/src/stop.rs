@@ -64,6 +64,11 @@ impl Hangups {
     }
 }
 
+/// Installs a handler for SIGTSTP, after which Ctrl-Z no longer suspends the process.
+pub fn suspensions() -> anyhow::Result<Signal> {
+    install(SignalKind::from_raw(rustix::process::Signal::TSTP.as_raw()))
+}
+
 fn install(kind: SignalKind) -> anyhow::Result<Signal> {
     signal(kind).context("cannot install signal handlers")
 }

@@ -143,7 +143,7 @@ impl Seen {
             ),
         };
         let misses = format!(
-            "misses: eviction may have caused up to about {} of {misses} misses; run `predis replay` on a trace to see how many Predis would avoid",
+            "misses: eviction may have caused up to about {} of {misses} misses; run `predis estimate` on this server to see how many Predis would avoid",
             evicted.min(misses)
         );
         let lacking = (!self.unknown_commands.is_empty()).then(|| {

@@ -1,8 +1,9 @@
-//! Formats and parses times and durations: `2026-01-31T12:00:00Z`, `90s`, `10m`, `1h`, `7d`.
+//! Reads the clock, and formats times such as `2026-01-31T12:00:00Z`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-const DAY_S: u64 = 86_400;
+use predis_cli_common::duration::DAY_S;
+pub use predis_cli_common::duration::parse_duration;
 
 /// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
@@ -37,28 +38,6 @@ pub fn utc(ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// Parses a duration: a whole number followed by s, m, h or d.
-///
-/// # Errors
-/// Returns the rule if the text has any other form.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let rule = || "must be a whole number and one of s, m, h, d, such as 30s, 10m, 1h or 7d".to_owned();
-    let unit = text.chars().last().ok_or_else(rule)?;
-    let seconds: u64 = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => DAY_S,
-        _ => return Err(rule()),
-    };
-    let digits = &text[..text.len() - 1];
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(rule());
-    }
-    let count: u64 = digits.parse().map_err(|_| rule())?;
-    count.checked_mul(seconds).map(Duration::from_secs).ok_or_else(rule)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,28 +52,6 @@ mod tests {
             (4_102_444_799_000, "2099-12-31T23:59:59Z"),
         ] {
             assert_eq!(utc(ms), text);
-        }
-    }
-
-    #[test]
-    fn durations_have_a_unit() {
-        for (text, seconds) in [("0s", 0), ("30s", 30), ("10m", 600), ("1h", 3600), ("7d", 604_800)] {
-            assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)));
-        }
-        for wrong in [
-            "",
-            "5",
-            "h",
-            "-1h",
-            "+1h",
-            "1.5h",
-            "1w",
-            "1 h",
-            "1é",
-            "99999999999999999999d",
-            "9999999999999999d",
-        ] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -21,7 +21,7 @@ impl Shadows {
 
     /// One request to each.
     pub(crate) fn request(&mut self, request: &Request) {
-        self.0.iter_mut().for_each(|cache| cache.request(request));
+        self.0.iter_mut().for_each(|cache| _ = cache.request(request));
     }
 
     /// How many requests each found, in the order of [`SHADOWS`].

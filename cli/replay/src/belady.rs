@@ -27,7 +27,10 @@ impl Future {
     /// Notes the next request, for a key with this hash. An object is of no use if it is replaced or deleted before it is read.
     pub(crate) fn note(&mut self, hash: u64, operation: Operation) {
         let number = self.distances.len();
-        if let Some(last) = self.last.insert(hash, number).filter(|_| operation.reads()) {
+        // The optimum ignores TTLs.
+        if operation != Operation::Expire
+            && let Some(last) = self.last.insert(hash, number).filter(|_| operation.reads())
+        {
             self.distances[last] = u32::try_from(number - last).unwrap_or(NEVER);
         }
         self.distances.push(NEVER);
@@ -72,9 +75,7 @@ impl Belady {
         let number = self.number;
         self.number += 1;
         let held = self.held.remove(&number);
-        if request.operation.reads() {
-            self.tally.count(request, held.is_some());
-        }
+        self.tally.count(request, held.is_some());
         if let Some(cost) = held {
             self.held.insert(future.next(number), cost);
             return;

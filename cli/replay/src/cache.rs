@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use predis_model::shadows::Shadows;
-use predis_policy::{MissCost, Model, PolicyKind, Pool, TrainingStats};
+use predis_policy::{Model, PolicyKind, Pool, TICKS_PER_SECOND, TrainingStats};
 use predis_resp::{CommandSpec, Protocol, find};
 use predis_shard::{Context, Cost, Evicted, KeyHasher, NoJournal, ReplyWriter, Shard};
 use predis_types::limits::MAX_BULK_BYTES;
@@ -46,8 +46,11 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts a request.
+    /// Counts a request, if it is a read.
     pub(crate) fn count(&mut self, request: &Request, is_hit: bool) {
+        if !request.operation.reads() {
+            return;
+        }
         let cost_us = u128::from(request.cost_us.unwrap_or(0));
         self.requests += 1;
         self.bytes += u128::from(request.size_bytes);
@@ -84,10 +87,10 @@ pub struct Cache {
     cost: Cost,
     get: &'static CommandSpec,
     set: &'static CommandSpec,
-    del: &'static CommandSpec,
     answer: BytesMut,
-    /// The number of requests of any kind so far.
+    /// The policy's clock. It advances by at least one for each request.
     tick: u64,
+    is_in_real_time: bool,
     tally: Tally,
     shadows: Option<Shadowed>,
 }
@@ -103,7 +106,6 @@ impl Cache {
     /// Creates an empty cache with the eviction policy `kind`. `size` is the capacity shared by all partitions, in the
     /// unit that `cost` measures.
     pub fn new(kind: PolicyKind, cost: Cost, size: u64, partitions: PartitionCount) -> Self {
-        let command = |name: &[u8]| find(name).expect("the command table has GET, SET and DEL");
         // The key of the hash is a constant, so that every run is the same.
         let hasher = KeyHasher::new([0, 0]);
         let shard = |partition| Shard::new(partition, hasher).with_cost(cost).with_declared_sizes();
@@ -115,12 +117,17 @@ impl Cache {
             cost,
             get: command(b"get"),
             set: command(b"set"),
-            del: command(b"del"),
             answer: BytesMut::new(),
             tick: 0,
+            is_in_real_time: false,
             tally: Tally::default(),
             shadows: None,
         }
+    }
+
+    /// Makes the policy's clock follow the requests' times, as on a node, instead of counting them.
+    pub(crate) fn in_real_time(self) -> Cache {
+        Cache { is_in_real_time: true, ..self }
     }
 
     /// Makes the policy start from a model, which alone decides if it is `fixed`.
@@ -186,22 +193,43 @@ impl Cache {
         self.tally
     }
 
-    /// Serves one request. Its sequence number is the policy's logical clock.
-    pub fn request(&mut self, request: &Request) {
+    /// Serves requests in their order.
+    pub(crate) fn replay(&mut self, requests: &[Request]) {
+        for request in requests {
+            self.request(request);
+        }
+    }
+
+    /// Serves one request, and returns true if it is a read that hits.
+    pub fn request(&mut self, request: &Request) -> bool {
+        if self.is_in_real_time {
+            self.tick = self.tick.max(request.time_ms.saturating_mul(TICKS_PER_SECOND / 1_000));
+        }
         self.learn(request.time_ms);
-        let home = usize::from(self.partitions.partition_of(key_slot(&request.key)).0);
+        let key = &request.key[..];
+        let home = usize::from(self.partitions.partition_of(key_slot(key)).0);
         let mut is_hit = false;
         if request.operation.reads() {
-            self.execute(home, request, self.get, &[b"GET", &request.key]);
+            self.execute(home, request, self.get, &[b"GET", key]);
             is_hit = self.answer.first() == Some(&b'$');
-            self.tally.count(request, is_hit);
         }
-        if request.operation == Operation::Delete {
-            self.execute(home, request, self.del, &[b"DEL", &request.key]);
-        } else if request.operation.stores() && !is_hit {
-            self.store(home, request);
+        self.tally.count(request, is_hit);
+        match (request.operation, request.ttl_ms) {
+            (Operation::Delete, _) => self.execute(home, request, command(b"del"), &[b"DEL", key]),
+            (Operation::Expire, None) => self.execute(home, request, command(b"persist"), &[b"PERSIST", key]),
+            (Operation::Expire, Some(ttl_ms)) => {
+                self.execute(
+                    home,
+                    request,
+                    command(b"pexpire"),
+                    &[b"PEXPIRE", key, ttl_ms.to_string().as_bytes()],
+                );
+            }
+            (operation, _) if operation.stores() && !is_hit => self.store(home, request),
+            _ => {}
         }
         self.tick += 1;
+        is_hit
     }
 
     /// Executes a command on the key of `request`, and keeps its reply.
@@ -227,12 +255,19 @@ impl Cache {
     fn store(&mut self, home: usize, request: &Request) {
         let key = &request.key;
         let length_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
-        let cost = self.cost.of(key.len(), length_bytes, false);
+        let cost = self.cost.of(key.len(), length_bytes, request.ttl_ms.is_some());
         if length_bytes > MAX_BULK_BYTES || cost > self.pool.budget() {
             self.tally.refused += 1;
             return;
         }
         let cx = context(&self.pool, request.time_ms, self.tick);
+        // A server removes expired keys in the background.
+        let is_due =
+            |shard: &&mut Shard| shard.first_expiry_ms().is_some_and(|at_ms| at_ms <= request.time_ms);
+        for shard in self.shards.iter_mut().filter(is_due) {
+            shard.expire(&cx, usize::MAX, &|_| false, &mut NoJournal);
+            shard.refresh_first_expiry();
+        }
         while self.pool.over_with(cost)
             && let Some((partition, class)) = self.pool.victim()
         {
@@ -244,13 +279,26 @@ impl Cache {
             self.tally.refused += 1;
             return;
         }
-        self.execute(home, request, self.set, &[b"SET", key, &request.size_bytes.to_le_bytes()]);
+        let value = request.size_bytes.to_le_bytes();
+        match request.ttl_ms {
+            Some(ttl_ms) => self.execute(
+                home,
+                request,
+                self.set,
+                &[b"SET", key, &value, b"PX", ttl_ms.to_string().as_bytes()],
+            ),
+            None => self.execute(home, request, self.set, &[b"SET", key, &value]),
+        }
         // No time passes between the miss and the write, so the cost is stated instead of measured.
-        if let Some(cost_us) = request.cost_us {
+        if !request.miss_cost.is_empty() {
             let cx = context(&self.pool, request.time_ms, self.tick);
-            self.shards[home].set_miss_cost(&cx, key, MissCost::from_micros(cost_us));
+            self.shards[home].set_miss_cost(&cx, key, request.miss_cost);
         }
     }
+}
+
+fn command(name: &[u8]) -> &'static CommandSpec {
+    find(name).expect("the command table has the commands on strings and keys")
 }
 
 /// The circumstances of a call. Chance plays no part in these commands.
@@ -283,7 +331,7 @@ mod tests {
     fn replay(kind: PolicyKind, cost: Cost, size: u64, partitions: u16, requests: &[Request]) -> Tally {
         let partitions = PartitionCount::new(partitions).expect("a power of two");
         let mut cache = Cache::new(kind, cost, size, partitions);
-        requests.iter().for_each(|request| cache.request(request));
+        cache.replay(requests);
         cache.tally()
     }
 

@@ -3,18 +3,10 @@
 //! Stores 16 bytes per distinct key.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hasher};
 
 use predis_shard::Cost;
 
-use predis_trace::Request;
-
-/// Returns the 64-bit hash that identifies the request's key.
-pub(crate) fn key_hash(request: &Request) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(&request.key);
-    hasher.finish()
-}
+use predis_trace::{Request, key_hash};
 
 /// The footprint of the requests counted so far. Keys are identified by 64-bit hashes, so collisions hide about `n * n
 /// / 2^65` of `n` keys.
@@ -38,7 +30,7 @@ impl Footprint {
         }
         let size_bytes = usize::try_from(request.size_bytes).unwrap_or(usize::MAX);
         let cost = self.cost.of(request.key.len(), size_bytes, false);
-        let known = self.costs.entry(key_hash(request)).or_default();
+        let known = self.costs.entry(key_hash(&request.key)).or_default();
         // The total is no less than any one cost in it, unless it is cut off at the largest number there is.
         self.total = self.total.saturating_sub(*known).saturating_add(cost);
         *known = cost;

@@ -18,8 +18,8 @@ pub(crate) struct TraceArgs {
     /// Trace files in their order, a directory of access logs, or - for standard input.
     ///
     /// Accepts CSV with a header such as time,key,size (time in seconds, size in bytes), optionally with a column cost
-    /// (the milliseconds that a miss takes); the access logs of `predis collect`; and the published Twitter, Meta kvcache
-    /// and oracleGeneral formats. A file may be compressed with zstd or gzip.
+    /// (the milliseconds that a miss takes); the access logs of `predis collect`; the output of Redis's MONITOR; and the
+    /// published Twitter, Meta kvcache and oracleGeneral formats. A file may be compressed with zstd or gzip.
     #[arg(value_name = "TRACE", required = true)]
     paths: Vec<PathBuf>,
 
@@ -49,6 +49,11 @@ impl TraceArgs {
             0 => first.display().to_string(),
             others => format!("{} and {others} more", first.display()),
         }
+    }
+
+    /// Returns the path, if there is only one.
+    pub(crate) fn only_path(&self) -> Option<&Path> {
+        self.paths.first().map(PathBuf::as_path).filter(|_| self.paths.len() == 1)
     }
 
     /// Returns true if the trace can be read only once.

@@ -1,6 +1,7 @@
-//! `predis replay` and `predis train`: run a trace through a node's own shard and eviction code, without a server.
+//! `predis replay`, `estimate` and `train`: run a trace through a node's own shard and eviction code, without a server.
 //!
-//! [`run`] reports the hit ratio of each eviction policy. [`train`] writes a model for the `learned` policy.
+//! [`run`] reports the hit ratio of each eviction policy. [`estimate()`] compares Predis with a Redis on that server's traffic.
+//! [`train`] writes a model for the `learned` policy.
 //! [`cache::Cache`] and [`footprint::Footprint`] are also used by `predis demo`.
 //!
 //! ```text
@@ -18,6 +19,7 @@ pub mod cache;
 mod cache_size;
 mod curve;
 mod error;
+mod estimate;
 pub mod footprint;
 mod input;
 mod plot;
@@ -41,6 +43,7 @@ pub use args::ReplayArgs;
 use belady::{Belady, Future};
 use cache_size::CacheSize;
 use error::ReplayError;
+pub use estimate::{EstimateArgs, estimate};
 use report::{PolicyReport, Report};
 use survey::{Survey, survey};
 use timeline::Timeline;
@@ -50,6 +53,9 @@ use predis_cli_common::failure::Failure;
 use predis_cli_common::model_file;
 use predis_trace::Request;
 pub use train::{TrainArgs, train};
+
+/// The progress of one pass over a trace.
+const BYTES_TEMPLATE: &str = "{msg} {bar:40} {binary_bytes} of {binary_total_bytes}, {eta} left";
 
 /// Runs `predis replay`: replays the trace, prints the report to standard output, and writes any requested plots.
 ///
@@ -171,7 +177,7 @@ impl<'a> Run<'a> {
             let part;
             (part, rest) = rest.split_at(rest.len().min(self.timeline.left(&self.tally())));
             match &mut self.judge {
-                Judge::Policy(cache) => part.iter().for_each(|request| cache.request(request)),
+                Judge::Policy(cache) => cache.replay(part),
                 Judge::Belady(cache, future) => {
                     part.iter().for_each(|request| cache.request(request, future))
                 }
@@ -200,14 +206,13 @@ fn for_each_batch(
     doing: impl Into<Cow<'static, str>>,
     work: impl FnMut(&[Request]),
 ) -> Result<u64, ReplayError> {
-    args.trace.for_each_batch(&progress(args, doing), work)
+    args.trace.for_each_batch(&progress_bar(args.json, BYTES_TEMPLATE).with_message(doing), work)
 }
 
 /// A bar on standard error, which shows nothing when that is no terminal, nor when a program reads the result.
-fn progress(args: &ReplayArgs, doing: impl Into<Cow<'static, str>>) -> ProgressBar {
-    let template = "{msg} {bar:40} {binary_bytes} of {binary_total_bytes}, {eta} left";
+fn progress_bar(is_json: bool, template: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-    let for_program = args.json && !io::stdout().is_terminal();
+    let for_program = is_json && !io::stdout().is_terminal();
     let target = if for_program { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-    ProgressBar::with_draw_target(None, target).with_style(style).with_message(doing)
+    ProgressBar::with_draw_target(None, target).with_style(style)
 }

@@ -1,8 +1,8 @@
-//! Draws hit ratio and miss ratio curves as SVG files.
+//! Draws curves of hit ratios, miss ratios and origin times as SVG files.
 
 use std::path::Path;
 
-use indicatif::HumanCount;
+use indicatif::{HumanBytes, HumanCount};
 use plotters::coord::{
     Shift,
     ranged1d::{AsRangedCoord, ValueFormatter},
@@ -13,9 +13,9 @@ use super::args::ReplayArgs;
 use super::curve::Curve;
 use super::error::ReplayError;
 
-/// The picture's size, and how much of its width has the curves; the rest has their names.
+/// The picture's size, and how much of a chart's width has the names of its curves.
 const SIZE: (u32, u32) = (960, 560);
-const CURVES_WIDTH: u32 = 840;
+const NAMES_WIDTH: u32 = 140;
 
 /// What is drawn on.
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
@@ -41,16 +41,37 @@ fn line(at: usize) -> ShapeStyle {
 pub(super) fn over_sizes(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
     let smallest = points(curves).map(|point| point.0).fold(99.0, f64::min);
     let x = format!("cache size (% of the trace's footprint in {})", args.by.name());
-    let words = Words { title: "Miss ratios", x: &x, y: "miss ratio", mark: |percent| format!("{percent}%") };
-    draw(path, |area| draw_on(area, args, curves, (smallest..100.0).log_scale(), &words))
+    let title = format!("Miss ratios of {}", args.trace.short_name());
+    let words = Words { title: &title, x: &x, y: "miss ratio", mark: |percent| format!("{percent}%") };
+    draw(path, |area| draw_on(area, curves, (smallest..100.0).log_scale(), &words))
 }
 
 /// Draws hit ratios over requests into an SVG file.
 pub(super) fn over_time(path: &Path, args: &ReplayArgs, curves: &[Curve]) -> Result<(), ReplayError> {
     let last = points(curves).map(|point| point.0).fold(1.0, f64::max);
     let mark = |requests: &f64| HumanCount(*requests as u64).to_string();
-    let words = Words { title: "Hit ratios", x: "requests", y: "hit ratio", mark };
-    draw(path, |area| draw_on(area, args, curves, 0.0..last, &words))
+    let title = format!("Hit ratios of {}", args.trace.short_name());
+    let words = Words { title: &title, x: "requests", y: "hit ratio", mark };
+    draw(path, |area| draw_on(area, curves, 0.0..last, &words))
+}
+
+/// One figure over the memory size in bytes.
+pub(super) struct Panel {
+    pub(super) label: &'static str,
+    pub(super) curves: Vec<Curve>,
+}
+
+/// Draws figures over memory sizes into an SVG file, one above the other.
+pub(super) fn over_memory(path: &Path, panels: &[Panel]) -> Result<(), ReplayError> {
+    draw(path, |area| {
+        for (area, Panel { label, curves }) in area.split_evenly((panels.len(), 1)).iter().zip(panels) {
+            let sizes: Vec<f64> = curves[0].points.iter().map(|point| point.0).collect();
+            let x = (sizes[0] / 1.1..sizes[sizes.len() - 1] * 1.1).log_scale().with_key_points(sizes);
+            let mark = |bytes: &f64| HumanBytes(*bytes as u64).to_string();
+            draw_on(area, curves, x, &Words { title: label, x: "memory", y: "", mark })?;
+        }
+        Ok(())
+    })
 }
 
 /// What a picture and its axes are called, and how places from left to right are marked.
@@ -74,18 +95,17 @@ fn draw(path: &Path, draw_on: impl FnOnce(&Area<'_>) -> Drawn) -> Result<(), Rep
     std::fs::write(path, svg).map_err(|error| ReplayError::Unwritten(path.display().to_string(), error))
 }
 
-fn draw_on<X>(area: &Area<'_>, args: &ReplayArgs, curves: &[Curve], x: X, words: &Words<'_>) -> Drawn
+fn draw_on<X>(area: &Area<'_>, curves: &[Curve], x: X, words: &Words<'_>) -> Drawn
 where
     X: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,
 {
     area.fill(&WHITE)?;
-    let (left, right) = area.split_horizontally(CURVES_WIDTH);
+    let (left, right) = area.split_horizontally(SIZE.0 - NAMES_WIDTH);
     let highest = points(curves).map(|point| point.1).fold(0.0, f64::max);
-    // To the next tenth, so that the highest curve does not touch the frame.
-    let top = ((highest * 10.0).floor() + 1.0) / 10.0;
-    let trace = args.trace.short_name();
+    // The highest curve must not touch the frame.
+    let top = if highest > 1.0 { 1.05 * highest } else { ((highest * 10.0).floor() + 1.0) / 10.0 };
     let mut chart = ChartBuilder::on(&left)
-        .caption(format!("{} of {trace}", words.title), ("sans-serif", 20))
+        .caption(words.title, ("sans-serif", 20))
         .margin(16)
         .x_label_area_size(48)
         .y_label_area_size(64)

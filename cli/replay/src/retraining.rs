@@ -180,7 +180,7 @@ mod tests {
         for _ in 0..250_000 {
             let key = (0..3).fold(20_000, |bound, _| 1 + rng.below(bound));
             let cost_us = Some(if key % 20 == 0 { 2_000_000 } else { 5_000 });
-            let request = Request { cost_us, ..Request::read(0, key.to_string().into(), 1) };
+            let request = Request::read(0, key.to_string().into(), 1).with_cost(cost_us);
             plain.request(&request);
             retrained.request(&request);
             trainer.after_request(&mut retrained.0);

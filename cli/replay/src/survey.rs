@@ -5,8 +5,9 @@ use super::belady::Future;
 use super::cache_size::CacheSize;
 use super::error::ReplayError;
 use super::for_each_batch;
-use crate::footprint::{Footprint, key_hash};
+use crate::footprint::Footprint;
 use predis_policy::Model;
+use predis_trace::key_hash;
 use std::sync::Arc;
 
 /// What was found; nothing where nobody wants to know.
@@ -40,7 +41,7 @@ pub(super) fn survey(args: &ReplayArgs) -> Result<Survey, ReplayError> {
         for request in batch {
             footprint.count(request);
             if knows_future {
-                future.note(key_hash(request), request.operation);
+                future.note(key_hash(&request.key), request.operation);
             }
         }
     })?;

@@ -79,9 +79,7 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     let size = absolute(&replay, args.cache_size, &survey(&replay)?)?;
     let mut cache = Cache::new(PolicyKind::Learned, args.by.cost(), size, replay.partitions);
     cache.begin_training();
-    let requests = for_each_batch(&replay, "training", |batch| {
-        batch.iter().for_each(|request| cache.request(request));
-    })?;
+    let requests = for_each_batch(&replay, "training", |batch| cache.replay(batch))?;
     let name = args.trace.short_name();
     let TrainingStats { model, intervals, .. } = cache.training_stats();
     let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;

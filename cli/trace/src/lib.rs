@@ -1,18 +1,18 @@
 //! Reads cache traces as batches of [`Request`]s, for `predis replay`, `predis train` and `predis demo`.
 //!
-//! Supported formats are delimited text with a header row (CSV and its variants), access logs, Twitter's and Meta's kvcache traces,
-//! and libCacheSim's binary `oracleGeneral` format. Any of them may be compressed with zstd or gzip. The format is
-//! detected from the content, never from the file name.
+//! Supported formats are delimited text with a header row (CSV and its variants), access logs, the output of Redis's MONITOR,
+//! Twitter's and Meta's kvcache traces, and libCacheSim's binary `oracleGeneral` format. Any of them may be compressed with zstd or
+//! gzip. The format is detected from the content, never from the file name.
 //!
 //! ```text
 //! file or stdin --> [zstd, gzip] --+--> 24-byte binary records ------------------+--> Vec<Request>
-//!                                  +--> [UTF-16] --> lines --> records --> rows --+
+//!                                  +--> [UTF-16] --+--> records --> rows ---------+
+//!                                                +--> MONITOR's lines ----------+
 //! ```
 //!
-//! The rows of an access log are commands, which `commands.rs` turns into requests.
+//! The rows of an access log and MONITOR's lines are commands, which `commands/` turns into requests.
 //!
-//! Call [`Trace::open`], then [`Trace::next_batch`] until the batch is empty. This crate only parses; it does not
-//! depend on any cache or eviction policy.
+//! Call [`Trace::open`], then [`Trace::next_batch`] until the batch is empty. This crate simulates no cache.
 //!
 //! The module [`series`] reads time series files with the same code for compression, encodings and records.
 
@@ -22,6 +22,7 @@ mod commands;
 mod dates;
 mod error;
 mod layout;
+mod monitor;
 mod numbers;
 mod open;
 mod operations;
@@ -32,17 +33,20 @@ mod utf16;
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use indicatif::ProgressBar;
+use predis_policy::MissCost;
 
 use binary::PackedRequests;
 use commands::Commands;
 use error::Fault;
 pub use error::{BadLine, TraceError};
 use layout::Layout;
+use monitor::Monitor;
 use open::Input;
 use rows::Rows;
 
@@ -53,7 +57,7 @@ const BATCH: usize = 4096;
 /// How much memory keys are given at a time.
 const KEYS_BYTES: usize = 64 * 1024;
 
-/// What a request does. Only an access log has other requests than reads.
+/// What a request does. Only a trace of commands has other requests than reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Reads the key, and stores its object after a miss.
@@ -62,6 +66,8 @@ pub enum Operation {
     Lookup,
     /// Stores the object without reading it.
     Write,
+    /// Sets or removes the TTL of the key.
+    Expire,
     /// Deletes the key.
     Delete,
 }
@@ -89,15 +95,43 @@ pub struct Request {
     pub size_bytes: u64,
     /// The time that the origin takes if the request misses, in microseconds, if the trace has costs.
     pub cost_us: Option<u64>,
+    /// The cost as a node would store it with the object.
+    pub miss_cost: MissCost,
+    /// The TTL with which the object is stored, if it has one.
+    pub ttl_ms: Option<u64>,
     /// What it does.
     pub operation: Operation,
+    /// Whether the traced cache has missed this read, so that its size and its cost were measured.
+    pub was_rebuilt: bool,
 }
 
 impl Request {
     /// Creates a read without a cost.
     pub fn read(time_ms: u64, key: Bytes, size_bytes: u64) -> Request {
-        Request { time_ms, key, size_bytes, cost_us: None, operation: Operation::Read }
+        Request {
+            time_ms,
+            key,
+            size_bytes,
+            cost_us: None,
+            miss_cost: MissCost::UNKNOWN,
+            ttl_ms: None,
+            operation: Operation::Read,
+            was_rebuilt: false,
+        }
     }
+
+    /// Returns the same request with a cost that the trace states.
+    #[must_use]
+    pub fn with_cost(self, cost_us: Option<u64>) -> Request {
+        Request { cost_us, miss_cost: cost_us.map_or(MissCost::UNKNOWN, MissCost::from_micros), ..self }
+    }
+}
+
+/// Returns a hash that identifies a key. It is the same in every run.
+pub fn key_hash(key: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    hasher.finish()
 }
 
 /// The bytes of a file.
@@ -114,13 +148,14 @@ pub struct Trace {
     later_files: VecDeque<PathBuf>,
     decoder: Decoder,
     bar: ProgressBar,
-    /// A miss may be in one access log, and its write in the next.
+    /// A miss may be in one file, and its write in the next.
     commands: Commands,
 }
 
 /// Where the requests come from.
 enum Source {
     Text(Box<Rows>),
+    Monitor(Box<Monitor>),
     Binary(PackedRequests),
 }
 
@@ -163,6 +198,18 @@ impl Trace {
         })
     }
 
+    /// Reads MONITOR's output as it arrives. `name` stands for it in errors.
+    pub fn of_monitor(name: String, output: Reader) -> Trace {
+        Trace {
+            name,
+            source: Source::Monitor(Box::new(Monitor::new(output))),
+            later_files: VecDeque::new(),
+            decoder: Box::new(Ok),
+            bar: ProgressBar::hidden(),
+            commands: Commands::default(),
+        }
+    }
+
     /// Replaces the contents of `batch` with the next reads that store their objects. An empty batch marks the end of the trace.
     ///
     /// # Errors
@@ -187,6 +234,7 @@ impl Trace {
         loop {
             let filled = match &mut self.source {
                 Source::Text(rows) => rows.fill(batch, &mut self.commands),
+                Source::Monitor(lines) => lines.fill(batch, &mut self.commands),
                 Source::Binary(requests) => requests.fill(batch).map_err(Fault::from),
             };
             filled.map_err(|fault| fault.of(&self.name))?;
@@ -210,6 +258,7 @@ impl Trace {
     pub fn empty(&self) -> TraceError {
         let has_others = match &self.source {
             Source::Text(rows) => rows.has_others,
+            Source::Monitor(lines) => lines.has_accesses,
             Source::Binary(requests) => requests.has_sizeless,
         };
         let error: fn(String) -> TraceError =
@@ -240,6 +289,9 @@ impl Source {
             return Ok(Some(Source::Binary(PackedRequests::new(input.bytes))));
         }
         let text = input.decoded()?;
+        if monitor::is_likely(&text.beginning) {
+            return Ok(Some(Source::Monitor(Box::new(Monitor::new(text.bytes)))));
+        }
         let Some(layout) = Layout::of(&text)? else { return Ok(None) };
         Ok(Some(Source::Text(Box::new(Rows::new(text, layout)?))))
     }

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
+use predis_model::access_log;
 
 use super::utf16::Utf16;
 
@@ -20,7 +21,7 @@ const OTHERS: &[(usize, &[u8], &str)] = &[
     (0, b"\xfd7zXZ\0", "xz compression is not supported: decompress the file first"),
     (
         0,
-        b"PREDISA1",
+        access_log::MAGIC,
         "the file is an encrypted access log, which only `predis replay` and `predis train` read",
     ),
     (257, b"ustar", "the file is a tar archive: extract it first"),

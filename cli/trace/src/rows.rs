@@ -1,10 +1,10 @@
 //! Converts the records of a text trace into requests, validating each field.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use predis_resp::command_named;
 
 use super::columns::{Columns, LogColumns};
-use super::commands::{Action, Commands};
+use super::commands::{Access, Action, Commands, Outcome};
 use super::error::{BadLine, Fault};
 use super::layout::Layout;
 use super::open::Input;
@@ -105,8 +105,15 @@ impl Rows {
             .map_or_else(|| time_ms(time, tens, self.has_commas).map(|ms| ms.saturating_mul(1_000)), Ok)?;
         let size_bytes = size_bytes(field(log.size), self.has_commas)?;
         // Equal keys of different tenants have the same hash.
-        let key = [field(log.tenant), b":", valid_key(field(self.columns.key))?].concat();
-        Action::of(spec, is_hit, size_bytes).for_each(|action| commands.add(at_us, &key, action));
+        let key = Bytes::from([field(log.tenant), b":", valid_key(field(self.columns.key))?].concat());
+        let outcome = match is_hit {
+            Some(true) => Outcome::Hit(size_bytes),
+            Some(false) => Outcome::Miss,
+            None => Outcome::Unknown,
+        };
+        for action in Action::of(spec, &[], 0, outcome, size_bytes, at_us / 1_000) {
+            commands.add(Access { at_us, client: None, key: key.clone(), action, has_more: false });
+        }
         Ok(())
     }
 
@@ -140,7 +147,7 @@ impl Rows {
         let cost_us =
             columns.cost.map(|(at, tens)| cost_us(field(at), tens, self.has_commas)).transpose()?.flatten();
         self.keys.extend_from_slice(key);
-        let request = Request { cost_us, ..Request::read(time_ms, self.keys.split().freeze(), size_bytes) };
+        let request = Request::read(time_ms, self.keys.split().freeze(), size_bytes).with_cost(cost_us);
         self.requests += times;
         if times > 1 {
             self.again = Some((request.clone(), times - 1));

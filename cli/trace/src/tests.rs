@@ -17,7 +17,7 @@ fn open(files: &[&[u8]]) -> Result<Trace, TraceError> {
 }
 
 /// All requests of a trace, or the error's words.
-fn all(bytes: &[u8]) -> Result<Vec<Request>, String> {
+pub(crate) fn all(bytes: &[u8]) -> Result<Vec<Request>, String> {
     let words = |error: TraceError| format!("{:#}", anyhow::Error::from(error));
     let mut trace = open(&[bytes]).map_err(words)?;
     let (mut batch, mut requests) = (Vec::new(), Vec::new());
@@ -78,13 +78,13 @@ fn an_access_log_becomes_the_requests_of_its_application() {
         "Lookup 0:page 0 0",
         "Write 0:session 300 0",
         "Lookup 0:absent 300 0",
-        "Read 0:page 900 20500",
-        "Read 0:page 896 20500",
-        "Lookup 1:page 600 0",
-        "Read 0:hash 60 4000",
+        "Read 0:page 900 20480",
+        "Read 0:page 896 20480",
+        "Lookup 1:page 900 0",
+        "Read 0:hash 60 4096",
         "Write 0:hash 60 0",
-        "Read 0:hash 60 4000",
-        "Read 0:session 300 12250",
+        "Read 0:hash 60 4096",
+        "Read 0:session 300 0",
         "Delete 0:session 300 0",
         "Delete 0:hash 60 0",
         "Lookup 0:hash 60 0",
@@ -100,7 +100,7 @@ fn a_miss_finds_its_write_in_the_next_file() {
     let mut trace = open(&files.each_ref().map(String::as_bytes)).unwrap();
     let mut batch = Vec::new();
     trace.next_batch(&mut batch).unwrap();
-    assert_eq!(describe(&batch), ["Read 0:a 9 500000"]);
+    assert_eq!(describe(&batch), ["Read 0:a 9 491520"]);
     trace.next_batch(&mut batch).unwrap();
     assert!(batch.is_empty() && !trace.looks_sampled());
 }

@@ -69,7 +69,7 @@ fn octaves(cost: MissCost) -> f64 {
 
 /// The miss costs of one tenant's sampled keys.
 #[derive(Default)]
-pub(crate) struct SampledCosts {
+pub struct SampledCosts {
     /// It is allocated when the first cost is known.
     slots: Vec<Slot>,
     window: Window,
@@ -88,7 +88,7 @@ pub(crate) struct SampledCosts {
 
 impl SampledCosts {
     /// Returns whether costs differ between keys, or `None` if too few have been measured.
-    pub(crate) fn do_differ(&self) -> Option<bool> {
+    pub fn do_differ(&self) -> Option<bool> {
         self.do_differ
     }
 
@@ -108,7 +108,7 @@ impl SampledCosts {
     }
 
     /// Adds an access, and returns its key's cost.
-    pub(crate) fn see(&mut self, seen: &SampledAccess) -> MissCost {
+    pub fn see(&mut self, seen: &SampledAccess) -> MissCost {
         if self.slots.is_empty() {
             if !seen.miss_cost.is_known() {
                 return MissCost::UNKNOWN;
@@ -151,7 +151,7 @@ impl SampledCosts {
     }
 
     /// Ends the window if it is complete. Returns true if the score has reached `threshold` for long enough, which is a drift.
-    pub(crate) fn has_drifted(&mut self, threshold: f64) -> bool {
+    pub fn has_drifted(&mut self, threshold: f64) -> bool {
         if self.window.reads < WINDOW_READS || self.window.keys < MIN_KEYS {
             return false;
         }

@@ -28,4 +28,5 @@ pub mod sample;
 pub mod search;
 pub mod shadows;
 
+pub use costs::SampledCosts;
 pub use document::{Document, Draft, Unusable};

@@ -55,7 +55,9 @@ pub use evictor::{Entries, EntryInfo, Eviction, Evictor};
 pub use history::{AccessProfile, History, PolicyClock, TICKS_PER_SECOND};
 pub use kind::{PolicyKind, UnknownPolicy};
 pub use learned::{Hint, HintError, Model, Settings, TrainingStats};
-pub use miss_cost::{ClientId, CostMeter, Forwarding, MissCost, OriginTime, PatternTime, Write, WriteKind};
+pub use miss_cost::{
+    ClientId, CostMeter, Forwarding, MissCost, OriginTime, PatternTime, Write, WriteKind, write_pattern,
+};
 pub use policy::{CLASSES, Key};
 pub use pool::{Pool, Usage};
 pub use rank::Rank;

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 pub use forwarded::Forwarding;
 pub use meter::{CostMeter, OriginTime, Write, WriteKind};
-pub use patterns::PatternTime;
+pub use patterns::{PatternTime, write_pattern};
 
 use crate::small_float;
 
@@ -55,6 +55,11 @@ impl ClientId {
     #[inline]
     pub fn new(serial: u64) -> ClientId {
         ClientId(NonZeroU32::new(serial as u32).unwrap_or(NonZeroU32::MAX))
+    }
+
+    /// Returns the shortened number.
+    pub fn get(self) -> u32 {
+        self.0.get()
     }
 }
 
@@ -221,6 +226,12 @@ impl MissCost {
         if self.is_known() { self } else { other }
     }
 
+    /// Returns this cost with the time of another.
+    #[must_use]
+    pub fn with_time_of(self, other: MissCost) -> MissCost {
+        MissCost { level: other.level, ..self }
+    }
+
     /// Returns true if the key only leads to another that holds the result.
     #[inline]
     pub fn is_index(self) -> bool {
@@ -257,7 +268,9 @@ impl MissCost {
         self.with(UNMODIFIED | REBUILDABLE, false)
     }
 
-    fn of_index(self) -> MissCost {
+    /// Returns the cost of an index key that leads to a key with this cost.
+    #[must_use]
+    pub fn of_index(self) -> MissCost {
         self.with(PAIRED, true).without_own_part()
     }
 

@@ -2,6 +2,7 @@
 //! budget.
 
 use predis_policy::{ClientId, Pool, WriteKind};
+use predis_resp::{CommandId, CommandSpec};
 use predis_types::TenantId;
 
 /// The context of one call on a shard.
@@ -57,5 +58,17 @@ impl Source {
             Source::Client { id, .. } => id,
             Source::Copy => None,
         }
+    }
+}
+
+/// Returns how a command treats the previous value of a key that it writes, for callers that do not execute it.
+pub fn write_kind<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> WriteKind {
+    use CommandId::*;
+    match spec.id {
+        Set if args.iter().skip(3).any(|arg| arg.as_ref().eq_ignore_ascii_case(b"NX")) => WriteKind::IfAbsent,
+        Setnx => WriteKind::IfAbsent,
+        Set | Setex | Psetex | Getset | Mset | Msetex | Msetnx => WriteKind::Replace,
+        Incr | Incrby | Incrbyfloat | Increx | Decr | Decrby | Pfadd => WriteKind::Count,
+        _ => WriteKind::Update,
     }
 }

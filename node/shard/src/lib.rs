@@ -69,7 +69,7 @@ mod tests;
 pub use bulk::{StoredString, StringSink};
 pub use collection::{Limit, PieceError};
 pub use commands::scan::ScanOptions;
-pub use context::{Context, Source};
+pub use context::{Context, Source, write_kind};
 pub use cost::{Cost, INLINE_BYTES};
 pub use data::Discarded;
 pub use documents::{DocumentRead, StoredDocument, Subscription, TooManyFields};

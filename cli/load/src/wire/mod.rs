@@ -88,6 +88,11 @@ impl Wire {
         &self.addr
     }
 
+    /// Returns the connection, for a command whose output is not a sequence of replies to requests.
+    pub fn into_client(self) -> RespClient {
+        self.client
+    }
+
     async fn authenticate(&mut self, credentials: &Credentials) -> Result<(), WireError> {
         let mut args = vec![&b"AUTH"[..]];
         args.extend(credentials.user.as_ref().map(|user| user.as_bytes()));

@@ -14,15 +14,18 @@
 
 use std::ops::{AddAssign, Mul, Sub};
 
-use predis_policy::{AccessKind, SampledAccess};
+use predis_policy::{AccessKind, PolicyKind, SampledAccess};
 use predis_types::mix64;
 
-use super::redis_cache::{RedisCache, RedisPolicy};
+use super::redis_cache::RedisCache;
 use super::{Lookup, MEMORY_MULTIPLES, SAME_SIZE, SIZES};
 
-/// The size of a record without its value in Predis, and what a key takes beyond its value in Redis, for a name of typical length.
+/// The typical length of a key, and the size of its record without the value in Predis.
+const TYPICAL_KEY_BYTES: u64 = 16;
 const RECORD_BYTES: u64 = 40;
-const REDIS_KEY_BYTES: u64 = 64;
+
+/// What an entry takes in Redis beyond its key and its value.
+const REDIS_ENTRY_BYTES: u64 = 48;
 
 /// The margin allows for a Redis whose memory holds this many times as many keys as assumed, or as few.
 const DENSITY_ERROR: f64 = 1.15;
@@ -105,11 +108,16 @@ fn value_bytes(cost: u64) -> u64 {
     }
 }
 
-/// Returns the memory that Redis allocates for an entry. Its allocator has four size classes for each power of two.
-fn size_in_redis(cost: u64) -> u64 {
-    let value_bytes = value_bytes(cost).max(1);
+/// Returns the memory that Redis allocates for a string. Its allocator has four size classes for each power of two.
+pub fn entry_bytes_in_redis(key_bytes: u64, value_bytes: u64) -> u64 {
+    let value_bytes = value_bytes.max(1);
     let step_bytes = (1 << (value_bytes - 1).max(1).ilog2() >> 2).max(8);
-    value_bytes.div_ceil(step_bytes).saturating_mul(step_bytes).saturating_add(REDIS_KEY_BYTES)
+    value_bytes.div_ceil(step_bytes).saturating_mul(step_bytes).saturating_add(key_bytes + REDIS_ENTRY_BYTES)
+}
+
+/// Returns the memory that Redis allocates for an entry that has this cost in Predis.
+fn size_in_redis(cost: u64) -> u64 {
+    entry_bytes_in_redis(TYPICAL_KEY_BYTES, value_bytes(cost))
 }
 
 /// The recent differences from which the margins are computed.
@@ -149,7 +157,7 @@ pub(super) struct EqualMemory {
 
 impl EqualMemory {
     pub(super) fn new(budget: u64) -> EqualMemory {
-        let caches = [RedisPolicy::Lru, RedisPolicy::Lfu].map(|policy| RedisCache::new(policy, budget));
+        let caches = [PolicyKind::Lru, PolicyKind::AllkeysLfu].map(|policy| RedisCache::new(policy, budget));
         EqualMemory { caches, next_size: SAME_SIZE + 1, errors: Errors::default() }
     }
 

@@ -16,12 +16,12 @@ mod redis_cache;
 #[cfg(test)]
 mod tests;
 
-use predis_policy::{AccessKind, MissCost, SampledAccess};
+use predis_policy::{AccessKind, MissCost, PolicyKind, SampledAccess};
 
 use equal_memory::EqualMemory;
-pub use equal_memory::{Benefit, BesideRedis, Estimate};
+pub use equal_memory::{Benefit, BesideRedis, Estimate, entry_bytes_in_redis};
 use lru_curve::LruCurve;
-use redis_cache::{RedisCache, RedisPolicy};
+pub use redis_cache::RedisCache;
 
 /// The size of a simulated LRU cache, relative to the real cache.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -269,7 +269,7 @@ impl Baselines {
     pub(crate) fn new(budget: u64, has_keys: bool) -> Baselines {
         Baselines {
             lru: LruCurve::new(budget),
-            lfu: RedisCache::new(RedisPolicy::Lfu, budget),
+            lfu: RedisCache::new(PolicyKind::AllkeysLfu, budget),
             equal_memory: EqualMemory::new(budget),
             extra_bytes: 0,
             budget,

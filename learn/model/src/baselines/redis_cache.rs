@@ -1,4 +1,4 @@
-//! A simulation of Redis's `allkeys-lru` and `allkeys-lfu` with their default settings.
+//! A simulation of Redis's eviction policies with their default settings.
 //!
 //! Redis evicts the best of a few random keys: the one that has been idle for the most seconds, or the one with the lowest logarithmic
 //! counter. The counter falls for every minute without a use. A sample of the keys sees each key as often as Redis would, so the times
@@ -6,14 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use predis_policy::{AccessKind, BestSamples, LfuCounter, LfuSettings, SampledAccess};
+use predis_policy::{AccessKind, BestSamples, LfuCounter, LfuSettings, PolicyKind, SampledAccess};
 use predis_types::{Rng, SplitMix64};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RedisPolicy {
-    Lru,
-    Lfu,
-}
+/// The number of random entries among which one with an expiry time is looked for.
+const VOLATILE_ATTEMPTS: usize = 64;
 
 #[derive(Clone, Copy)]
 struct Entry {
@@ -28,13 +25,18 @@ struct Entry {
 }
 
 impl Entry {
+    fn is_live(&self, now_ms: u64) -> bool {
+        self.expire_at_ms.is_none_or(|at_ms| now_ms < at_ms)
+    }
+
     fn decayed_counter(&self, now_s: u64) -> LfuCounter {
         self.counter.decayed((now_s / 60).saturating_sub(self.used_at_s / 60), LfuSettings::DECAY_MINUTES)
     }
 }
 
-pub(super) struct RedisCache {
-    policy: RedisPolicy,
+/// A simulated Redis. It stores no keys or values, only their hashes and sizes.
+pub struct RedisCache {
+    policy: PolicyKind,
     budget: u64,
     used: u64,
     entries: Vec<Entry>,
@@ -45,12 +47,24 @@ pub(super) struct RedisCache {
     /// The hashes of the candidates for eviction.
     pool: BestSamples<u64>,
     now_s: u64,
-    has_evicted: bool,
+    has_been_full: bool,
     rng: SplitMix64,
 }
 
 impl RedisCache {
-    pub(super) fn new(policy: RedisPolicy, budget: u64) -> RedisCache {
+    /// The policies that can be simulated.
+    pub const POLICIES: [PolicyKind; 7] = [
+        PolicyKind::Lru,
+        PolicyKind::AllkeysLfu,
+        PolicyKind::Random,
+        PolicyKind::VolatileLru,
+        PolicyKind::VolatileLfu,
+        PolicyKind::VolatileRandom,
+        PolicyKind::VolatileTtl,
+    ];
+
+    /// Creates an empty cache of `budget` bytes with one of [`RedisCache::POLICIES`].
+    pub fn new(policy: PolicyKind, budget: u64) -> RedisCache {
         RedisCache {
             policy,
             budget,
@@ -60,7 +74,7 @@ impl RedisCache {
             expiring: BTreeSet::new(),
             pool: BestSamples::default(),
             now_s: 0,
-            has_evicted: false,
+            has_been_full: false,
             // The seed is a constant, so that every run is the same.
             rng: SplitMix64::new(0),
         }
@@ -70,9 +84,54 @@ impl RedisCache {
         self.entries.len()
     }
 
+    /// Returns true if the cache has been full.
+    pub fn has_been_full(&self) -> bool {
+        self.has_been_full
+    }
+
+    /// Returns the memory of the keys that have not expired.
+    pub fn used_bytes(&self, now_ms: u64) -> u64 {
+        self.entries.iter().filter(|entry| entry.is_live(now_ms)).map(|entry| entry.cost).sum()
+    }
+
+    /// Reads a key, and returns true if the cache has it.
+    pub fn get(&mut self, hash: u64, now_ms: u64) -> bool {
+        self.live_entry(hash, now_ms)
+            .map(|position| self.entries[position] = self.touched(self.entries[position]))
+            .is_some()
+    }
+
+    /// Stores a key that takes `cost` bytes.
+    pub fn set(&mut self, hash: u64, cost: u64, expire_at_ms: Option<u64>, now_ms: u64) {
+        self.now_s = now_ms / 1_000;
+        let entry = match self.remove(hash).filter(|entry| entry.is_live(now_ms)) {
+            Some(entry) => Entry { cost, expire_at_ms, ..self.touched(entry) },
+            None => self.new_entry(hash, cost, expire_at_ms),
+        };
+        self.store(entry, now_ms);
+    }
+
+    /// Changes a key's expiry time, if the cache has the key.
+    pub fn expire(&mut self, hash: u64, expire_at_ms: Option<u64>, now_ms: u64) {
+        if let Some(position) = self.live_entry(hash, now_ms) {
+            self.set(hash, self.entries[position].cost, expire_at_ms, now_ms);
+        }
+    }
+
+    /// Deletes a key.
+    pub fn delete(&mut self, hash: u64) {
+        self.remove(hash);
+    }
+
+    /// Sets the time, and returns the position of a key that has not expired.
+    fn live_entry(&mut self, hash: u64, now_ms: u64) -> Option<usize> {
+        self.now_s = now_ms / 1_000;
+        self.positions.get(&hash).copied().filter(|position| self.entries[*position].is_live(now_ms))
+    }
+
     /// Notes that the real cache may have keys that this cache has not seen.
     pub(super) fn reset_evictions(&mut self) {
-        self.has_evicted = false;
+        self.has_been_full = false;
     }
 
     /// Keeps only the keys with a hash below `end_hash`, within `budget`.
@@ -94,7 +153,7 @@ impl RedisCache {
         if let Some(&position) = self.positions.get(&hash).filter(|_| seen.kind == AccessKind::Hit)
             && let entry = self.entries[position]
             && entry.cost == seen.cost
-            && entry.expire_at_ms.is_none_or(|at_ms| now_ms < at_ms)
+            && entry.is_live(now_ms)
         {
             self.entries[position] = self.after_use(entry, seen);
             return true;
@@ -108,23 +167,14 @@ impl RedisCache {
             _ => Some(entry),
         });
         // A cache that has evicted nothing lacks a key of the real cache only because the key entered unseen.
-        let found = entry.is_some() || (is_in_real_cache && !self.has_evicted);
+        let found = entry.is_some() || (is_in_real_cache && !self.has_been_full);
         let updated = match (entry, seen.kind) {
             (_, AccessKind::Removed) | (None, AccessKind::Missed) => None,
             (Some(entry), _) => Some(self.after_use(entry, seen)),
-            (None, _) => Some(Entry {
-                hash,
-                cost: seen.cost,
-                expire_at_ms: seen.expire_at_ms,
-                counter: LfuCounter::INITIAL,
-                used_at_s: self.now_s,
-                was_missed: false,
-            }),
+            (None, _) => Some(self.new_entry(hash, seen.cost, seen.expire_at_ms)),
         };
-        if let Some(updated) = updated.filter(|entry| entry.cost <= self.budget) {
-            self.expire_for(updated.cost, now_ms);
-            self.evict(updated.cost);
-            self.insert(updated);
+        if let Some(updated) = updated {
+            self.store(updated, now_ms);
         }
         found
     }
@@ -138,12 +188,38 @@ impl RedisCache {
         if matches!(seen.kind, AccessKind::Inserted | AccessKind::Written) {
             entry.expire_at_ms = seen.expire_at_ms;
         }
-        if !is_refill {
-            entry.counter =
-                entry.decayed_counter(self.now_s).incremented(LfuSettings::LOG_FACTOR, self.rng.next_u64());
-            entry.used_at_s = self.now_s;
+        if is_refill { entry } else { self.touched(entry) }
+    }
+
+    fn touched(&mut self, entry: Entry) -> Entry {
+        let counter =
+            entry.decayed_counter(self.now_s).incremented(LfuSettings::LOG_FACTOR, self.rng.next_u64());
+        Entry { counter, used_at_s: self.now_s, ..entry }
+    }
+
+    fn new_entry(&self, hash: u64, cost: u64, expire_at_ms: Option<u64>) -> Entry {
+        Entry {
+            hash,
+            cost,
+            expire_at_ms,
+            counter: LfuCounter::INITIAL,
+            used_at_s: self.now_s,
+            was_missed: false,
         }
-        entry
+    }
+
+    /// Frees memory for an entry and inserts it, unless it cannot fit.
+    fn store(&mut self, entry: Entry, now_ms: u64) {
+        if entry.cost > self.budget {
+            return;
+        }
+        self.expire_for(entry.cost, now_ms);
+        self.evict(entry.cost);
+        if self.lacks_memory_for(entry.cost) {
+            self.has_been_full = true;
+        } else {
+            self.insert(entry);
+        }
     }
 
     fn insert(&mut self, entry: Entry) {
@@ -180,21 +256,39 @@ impl RedisCache {
         }
     }
 
-    /// Evicts keys until `cost` fits.
+    /// Returns a random entry that the policy may evict.
+    fn sample(&mut self) -> Option<Entry> {
+        if self.entries.is_empty() {
+            return None;
+        }
+        let mut random = || self.entries[self.rng.below(self.entries.len() as u64) as usize];
+        if !self.policy.depends_on_expiry() {
+            return Some(random());
+        }
+        let (_, next_to_expire) = self.expiring.first()?;
+        let found = (0..VOLATILE_ATTEMPTS).map(|_| random()).find(|entry| entry.expire_at_ms.is_some());
+        found.or(self.positions.get(next_to_expire).map(|position| self.entries[*position]))
+    }
+
+    /// Evicts keys until `cost` fits, or the policy may evict no more.
     fn evict(&mut self, cost: u64) {
-        while self.lacks_memory_for(cost) && !self.entries.is_empty() {
+        while self.lacks_memory_for(cost) {
             for _ in 0..LfuSettings::SAMPLES {
-                let entry = self.entries[self.rng.below(self.entries.len() as u64) as usize];
+                let Some(entry) = self.sample() else { return };
                 let score = match self.policy {
-                    RedisPolicy::Lru => u64::MAX - self.now_s.saturating_sub(entry.used_at_s),
-                    RedisPolicy::Lfu => entry.decayed_counter(self.now_s).0.into(),
+                    PolicyKind::AllkeysLfu | PolicyKind::VolatileLfu => {
+                        entry.decayed_counter(self.now_s).0.into()
+                    }
+                    PolicyKind::Random | PolicyKind::VolatileRandom => self.rng.next_u64(),
+                    PolicyKind::VolatileTtl => entry.expire_at_ms.unwrap_or(u64::MAX),
+                    _ => u64::MAX - self.now_s.saturating_sub(entry.used_at_s),
                 };
                 self.pool.offer(score, entry.hash);
             }
             // A candidate may have been removed since it was sampled.
             while let Some(hash) = self.pool.pop() {
                 if self.remove(hash).is_some() {
-                    self.has_evicted = true;
+                    self.has_been_full = true;
                     break;
                 }
             }

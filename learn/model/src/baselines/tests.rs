@@ -154,7 +154,7 @@ fn nothing_counts_until_the_caches_have_warmed_up() {
 #[test]
 fn an_expired_key_frees_its_memory_and_is_missed_unless_it_was_given_more_time() {
     let mut lru = LruCurve::new(2);
-    let mut lfu = RedisCache::new(RedisPolicy::Lfu, 2);
+    let mut lfu = RedisCache::new(PolicyKind::AllkeysLfu, 2);
     let mut finds = |hash, kind, expire_at_ms, now_ms| {
         let seen = SampledAccess::new(hash, kind, 1, expire_at_ms);
         [lru.see(hash, &seen, now_ms)[SAME_SIZE], lfu.see(hash, &seen, now_ms)]

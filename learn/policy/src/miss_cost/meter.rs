@@ -109,6 +109,9 @@ pub struct CostMeter {
 }
 
 impl CostMeter {
+    /// A write that comes later than this after a miss is not taken for its result.
+    pub const MAX_WAIT_US: u64 = MAX_WAIT_US;
+
     /// Returns true if a key may be waiting for its value.
     #[inline]
     pub(super) fn is_active(&self, now_us: u64) -> bool {

@@ -80,7 +80,7 @@ fn hash_of(text: &[u8]) -> u64 {
 ///
 /// A segment that looks like an identifier becomes a wildcard. So does the last one, unless an identifier has followed a word:
 /// `user:alice` and `user:bob` have the same pattern, but `user:7:cart` and `user:7:orders` do not.
-pub(super) fn write_pattern<'k>(key: &'k [u8], out: &mut Vec<u8>) -> Option<&'k [u8]> {
+pub fn write_pattern<'k>(key: &'k [u8], out: &mut Vec<u8>) -> Option<&'k [u8]> {
     out.clear();
     let mut has_word = false;
     let mut identifier = None;

@@ -2,9 +2,9 @@
 
 use super::Memory;
 use crate::partitions::Caller;
-use predis_policy::{ClientId, Forwarding, Pool, Write, WriteKind};
+use predis_policy::{ClientId, Forwarding, Pool, Write};
 use predis_resp::{CommandId, CommandSpec, Flag, Reply};
-use predis_shard::KeyHasher;
+use predis_shard::{KeyHasher, write_kind};
 use predis_types::{Database, TenantId};
 use std::sync::Arc;
 
@@ -50,17 +50,6 @@ fn is_empty(reply: &Reply) -> bool {
         }
         Reply::Map(pairs) => pairs.is_empty(),
         _ => false,
-    }
-}
-
-fn write_kind<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> WriteKind {
-    use CommandId::*;
-    match spec.id {
-        Set if args[3..].iter().any(|arg| arg.as_ref().eq_ignore_ascii_case(b"NX")) => WriteKind::IfAbsent,
-        Setnx => WriteKind::IfAbsent,
-        Set | Setex | Psetex | Getset | Mset | Msetex | Msetnx => WriteKind::Replace,
-        Incr | Incrby | Incrbyfloat | Increx | Decr | Decrby | Pfadd => WriteKind::Count,
-        _ => WriteKind::Update,
     }
 }
 
