@@ -33,18 +33,23 @@ def read_keys(path: Path) -> list[str]:
         return [row.split(",")[1] for row in itertools.islice(zstd.stdout or [], 1, 1 + MAX_REQUESTS)]
 
 
-def measure(predis: Path, keys: list[str], mix: dict[int, float]) -> list[float]:
-    """Returns the change of origin time and of the hit ratio: first with a fixed exponent of 1, and then with the trainer."""
+def draw_costs(keys: list[str], mix: dict[int, float]) -> list[float]:
+    """Returns the cost of each request, in milliseconds."""
     chance = random.Random(1)
     distinct = list(dict.fromkeys(keys))
     means = dict(zip(distinct, chance.choices(list(mix), list(mix.values()), k=len(distinct)), strict=True))
+    return [means[key] * chance.lognormvariate(0, NOISE) for key in keys]
+
+
+def measure(predis: Path, keys: list[str], mix: dict[int, float]) -> list[float]:
+    """Returns the change of origin time and of the hit ratio: first with a fixed exponent of 1, and then with the trainer."""
     with tempfile.NamedTemporaryFile("w", suffix=".csv") as trace:
         trace.write("key,cost\n")
-        trace.writelines(f"{key},{means[key] * chance.lognormvariate(0, NOISE):.2f}\n" for key in keys)
+        trace.writelines(f"{key},{cost:.2f}\n" for key, cost in zip(keys, draw_costs(keys, mix), strict=True))
         trace.flush()
 
         def replay(*flags: str) -> Any:
-            size = ["--cache-size", str(len(distinct) // 10)]
+            size = ["--cache-size", str(len(set(keys)) // 10)]
             return json.loads(subprocess.check_output([predis, "replay", trace.name, *size, "--json", *flags]))
 
         plain, weighted = (replay("--policy", "learned", "--cost-exponent", power)["policies"][0] for power in ("0", "1"))
