@@ -1577,7 +1577,8 @@ pub struct ModelOrigin {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectRequest {
-    /// The sampling rate: one in this many requests is sampled. It must be from 1 to 1000000.
+    /// The sampling rate, from 1 to 1000000. A command is sampled if its `key_hash` is a multiple of this. Older releases
+    /// sample one in this many commands instead.
     #[prost(uint32, tag = "1")]
     pub one_in: u32,
 }
