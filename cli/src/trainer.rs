@@ -13,8 +13,9 @@ use predis_ctl::{
 };
 use predis_learn::{Trainer, TrainerSettings};
 use predis_node::system::SystemClock;
+use predis_replay::LogDirectory;
 use predis_runtime::{allocator, threads};
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// The interval at which the trainer polls the nodes' shadow caches.
 pub(crate) const EVERY: Duration = Duration::from_secs(2);
@@ -51,6 +52,13 @@ pub(crate) struct TrainerArgs {
     /// Time that a candidate has to prove an improvement, in shadow evaluation and again in the experiment.
     #[arg(long, visible_alias = "longest", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     max_duration: Duration,
+    /// Directory of `predis collect`. A fifth of a candidate's training data then comes from its access logs.
+    #[arg(long, value_name = "DIR")]
+    access_logs: Option<PathBuf>,
+    /// Key file with which the access logs are encrypted [default: access-log.key in $XDG_CONFIG_HOME/predis or
+    /// ~/.config/predis].
+    #[arg(long, value_name = "FILE", requires = "access_logs")]
+    log_key: Option<PathBuf>,
     /// HTTP address for the trainer's own /metrics, or `off`. It needs no token. The default is 127.0.0.1:9889, or a free
     /// port if that one is in use.
     #[arg(long, value_name = "HOST:PORT", env = "PREDIS_TRAINER_METRICS")]
@@ -80,7 +88,10 @@ pub(crate) fn run(args: &TrainerArgs) -> Result<(), Failure> {
         ..TrainerSettings::default()
     };
     let members = args.cluster.members()?.with_seeds(&args.seeds);
-    let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), settings);
+    let logs =
+        args.access_logs.clone().map(|path| Arc::new(LogDirectory::new(path, args.log_key.clone())) as _);
+    let trainer = Trainer::new(members, args.key.read()?.to_vec(), Arc::new(SystemClock), settings)
+        .with_access_logs(logs);
     let runtime = threads::start("trainer").map_err(Failure::failed)?;
     runtime.block_on(async {
         let mut signals = Signals::install().map_err(Failure::failed)?;

@@ -20,7 +20,7 @@ Examples:
   Compare two policies with the optimum on a 64 MB cache:
     predis replay trace.csv.zst --cache-size 64000000 --by bytes --policy lru,s3fifo,belady
 
-  Replay the access logs that `predis collect --rate 100%` has written:
+  Replay the access logs that `predis collect` has written:
     predis replay access-logs --cache-size 10%
 
   Plot miss ratio curves:
@@ -166,7 +166,7 @@ fn contender() -> impl TypedValueParser<Value = Contender> {
 }
 
 /// Parses a cost exponent into percent.
-fn cost_exponent_percent(text: &str) -> Result<u8, &'static str> {
+pub(crate) fn cost_exponent_percent(text: &str) -> Result<u8, &'static str> {
     let exponent = text.parse::<f64>().ok().filter(|exponent| (0.0..=2.0).contains(exponent));
     exponent.map(|exponent| (exponent * 100.0).round() as u8).ok_or("must be a number from 0 to 2")
 }

@@ -25,6 +25,14 @@ pub(crate) enum ReplayError {
         /// What it counts.
         unit: SizeUnit,
     },
+    /// The cache holds no key of the sample.
+    #[error(
+        "--cache-size is too small for access logs that have one key in {one_in}: collect with a higher --rate"
+    )]
+    SampleTooSparse {
+        /// The sampling rate.
+        one_in: u32,
+    },
     /// Nobody would go by the model.
     #[error("--model applies only to the learned policy: add learned to --policy")]
     NobodyLearns,
@@ -45,6 +53,7 @@ impl From<ReplayError> for Failure {
             ReplayError::StandardInputOnce(_)
             | ReplayError::NoAccessLogs(_)
             | ReplayError::NothingFits { .. }
+            | ReplayError::SampleTooSparse { .. }
             | ReplayError::NobodyLearns => Failure::usage(error),
             ReplayError::Trace(error) => Failure::failed(error),
             ReplayError::Undrawn(_) | ReplayError::Unwritten(..) | ReplayError::TeachesNothing(_) => {

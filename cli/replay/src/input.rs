@@ -1,16 +1,19 @@
 //! The files of a trace, as `predis replay` and `predis train` take them, and one pass over their requests.
 
-use std::io::{self, Cursor, Read};
+mod history;
+mod logs;
+
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use predis_cli_common::{key_file, output};
-use predis_model::access_log::{self, MAGIC, NAME_PREFIX, NAME_SUFFIX};
-use predis_trace::{Reader, Request, Trace, TraceError, is_standard_input};
+use predis_cli_common::output;
+use predis_trace::{Request, Trace, TraceError, is_standard_input};
 
 use crate::error::ReplayError;
+pub use history::LogDirectory;
+use logs::{LogKey, logs_in};
 
 /// The arguments that name a trace.
 #[derive(Args, Clone, Debug)]
@@ -27,6 +30,14 @@ pub(crate) struct TraceArgs {
     /// $XDG_CONFIG_HOME/predis or ~/.config/predis].
     #[arg(long, value_name = "FILE")]
     log_key: Option<PathBuf>,
+
+    /// The key in that file, which all passes share.
+    #[arg(skip)]
+    key: OnceLock<LogKey>,
+
+    /// The sampling rate, once it has been looked up.
+    #[arg(skip)]
+    keys_one_in: OnceLock<Option<u32>>,
 
     /// Set after the first pass, so that later ones repeat no warning.
     #[arg(skip)]
@@ -61,17 +72,38 @@ impl TraceArgs {
         self.paths.iter().any(|path| is_standard_input(path))
     }
 
+    /// Returns of how many keys the trace has one, if it consists of access logs that state that. The newest log decides.
+    pub(crate) fn keys_one_in(&self) -> Result<Option<u32>, ReplayError> {
+        if let Some(known) = self.keys_one_in.get() {
+            return Ok(*known);
+        }
+        // A pipe can be read only once.
+        let newest = self.files()?.pop().filter(|path| !is_standard_input(path) && path.is_file());
+        let Some(newest) = newest else { return Ok(None) };
+        let mut trace = self.open(&[newest], &ProgressBar::hidden())?;
+        trace.next_operations(&mut Vec::new())?;
+        Ok(*self.keys_one_in.get_or_init(|| trace.sample().one_in))
+    }
+
+    /// Returns the files in their order. There is at least one.
+    fn files(&self) -> Result<Vec<PathBuf>, ReplayError> {
+        Ok(self.paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat())
+    }
+
+    fn open(&self, files: &[PathBuf], bar: &ProgressBar) -> Result<Trace, TraceError> {
+        let key = self.key.get_or_init(|| LogKey::new(self.log_key.clone()));
+        Trace::open_all(&files[0], &files[1..], key.decoder(), bar)
+    }
+
     /// Passes all requests to `work`, and returns the number of reads among them, which is at least one.
     pub(crate) fn for_each_batch(
         &self,
         bar: &ProgressBar,
         mut work: impl FnMut(&[Request]),
     ) -> Result<u64, ReplayError> {
-        let files: Vec<PathBuf> =
-            self.paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
-        let key_path = self.log_key.clone();
-        let decoder = Box::new(move |reader| decrypted(reader, key_path.as_deref()));
-        let mut trace = Trace::open_all(&files[0], &files[1..], decoder, bar)?;
+        let keys_one_in = self.keys_one_in()?;
+        let mut trace = self.open(&self.files()?, bar)?;
+        trace.keep_sample(keys_one_in);
         let mut batch = Vec::new();
         let mut reads = 0;
         loop {
@@ -83,13 +115,36 @@ impl TraceArgs {
             work(&batch);
         }
         bar.finish_and_clear();
-        if self.was_read.set(()).is_ok() && trace.looks_sampled() {
-            output::say(
-                "warning: few misses in the access log are followed by a write. If it is a sample, the result says little about \
-                the cache: collect with --rate 100%",
-            );
+        if self.was_read.set(()).is_ok() {
+            explain_sampling(&trace, keys_one_in);
         }
         if reads == 0 { Err(trace.empty().into()) } else { Ok(reads) }
+    }
+}
+
+/// Tells the user how sampling affects the result. `scaled_for` is the rate that was known before the trace was read.
+fn explain_sampling(trace: &Trace, scaled_for: Option<u32>) {
+    let sample = trace.sample();
+    match sample.one_in.filter(|one_in| *one_in > 1) {
+        Some(one_in) if scaled_for.is_some() => output::say(format_args!(
+            "note: the access logs have one key in {one_in}, so sizes and counts are 1/{one_in} of the cache's"
+        )),
+        Some(one_in) => output::say(format_args!(
+            "warning: the access logs have one key in {one_in}, but the cache was not scaled for that: pass only those logs, as files"
+        )),
+        None => {}
+    }
+    if sample.left_out > 0 {
+        output::say(format_args!(
+            "warning: left out {} commands that were sampled in another way than the rest",
+            sample.left_out
+        ));
+    }
+    if trace.looks_sampled() {
+        output::say(
+            "warning: few misses in the access log are followed by a write. If it is from release 0.2.1 or earlier, which sampled \
+            commands instead of keys, the result says little about the cache",
+        );
     }
 }
 
@@ -98,37 +153,6 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, ReplayError> {
     if is_standard_input(path) || !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let names = path
-        .read_dir()
-        .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>());
-    let names = names.map_err(|error| TraceError::Unreadable(path.display().to_string(), error))?;
-    let is_log = |name: &&str| name.starts_with(NAME_PREFIX) && name.ends_with(NAME_SUFFIX);
-    let mut files: Vec<PathBuf> =
-        names.iter().filter_map(|name| name.to_str()).filter(is_log).map(|name| path.join(name)).collect();
-    files.sort();
+    let files = logs_in(path).map_err(|error| TraceError::Unreadable(path.display().to_string(), error))?;
     if files.is_empty() { Err(ReplayError::NoAccessLogs(path.display().to_string())) } else { Ok(files) }
-}
-
-/// Decrypts an access log, and leaves any other file as it is.
-fn decrypted(mut reader: Reader, key_path: Option<&Path>) -> io::Result<Reader> {
-    let mut bytes = Vec::new();
-    reader.by_ref().take(MAGIC.len() as u64).read_to_end(&mut bytes)?;
-    if bytes != MAGIC {
-        return Ok(Box::new(Cursor::new(bytes).chain(reader)));
-    }
-    let lacks_key = |failure| {
-        io::Error::other(format!(
-            "it is an encrypted access log, so --log-key must name its key: {failure:#}"
-        ))
-    };
-    let key_path = key_file::access_log_key_path(key_path).map_err(lacks_key)?;
-    let key = key_file::existing_secret(&key_path).map_err(lacks_key)?;
-    reader.read_to_end(&mut bytes)?;
-    let body = access_log::decrypt(&key, bytes).ok_or_else(|| {
-        io::Error::other(format!(
-            "it is damaged, or was encrypted with another key than {}",
-            key_path.display()
-        ))
-    })?;
-    Ok(Box::new(Cursor::new(body)))
 }

@@ -44,6 +44,7 @@ use belady::{Belady, Future};
 use cache_size::CacheSize;
 use error::ReplayError;
 pub use estimate::{EstimateArgs, estimate};
+pub use input::LogDirectory;
 use report::{PolicyReport, Report};
 use survey::{Survey, survey};
 use timeline::Timeline;
@@ -96,11 +97,14 @@ fn model(args: &ReplayArgs) -> Result<Option<Arc<Model>>, Failure> {
     Ok(Some(model_file::read(path)?.1.model))
 }
 
-/// How much that is, in the unit asked for.
+/// Returns the size of the simulated cache, in the unit asked for. For a sample of the keys, it is smaller by the same factor.
 fn absolute(args: &ReplayArgs, size: CacheSize, survey: &Survey) -> Result<u64, ReplayError> {
     let footprint = survey.footprint.unwrap_or(0);
     let cache_size = match size {
-        CacheSize::Absolute(size) => size,
+        CacheSize::Absolute(size) => match args.trace.keys_one_in()? {
+            Some(one_in) if size < u64::from(one_in) => return Err(ReplayError::SampleTooSparse { one_in }),
+            one_in => size / u64::from(one_in.unwrap_or(1)),
+        },
         CacheSize::Share(share) => share.of(footprint),
     };
     if cache_size == 0 { Err(ReplayError::NothingFits { footprint, unit: args.by }) } else { Ok(cache_size) }
@@ -122,6 +126,7 @@ fn replay(args: &ReplayArgs, size: CacheSize, survey: &Survey) -> Result<Report,
         by: args.by,
         partitions: args.partitions.get(),
         footprint: survey.footprint,
+        keys_one_in: args.trace.keys_one_in()?,
     })
 }
 

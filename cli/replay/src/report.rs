@@ -27,6 +27,9 @@ pub(crate) struct Report {
     pub partitions: u16,
     /// All that the trace asks for, in the unit of `by`, where it was read before.
     pub footprint: Option<u64>,
+    /// The sampling rate, if the trace is an access log that states one. All sizes and counts are those of the sample.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_one_in: Option<u32>,
 }
 
 /// What one policy achieved.
@@ -216,6 +219,7 @@ mod tests {
             by: SizeUnit::Objects,
             partitions: 1,
             footprint: Some(4),
+            keys_one_in: None,
         }
     }
 

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanCount;
 use predis_model::document::{Document, Draft, short, sign};
-use predis_policy::{PolicyKind, TrainingStats};
+use predis_policy::{PolicyKind, Settings, TrainingStats};
 use predis_types::PartitionCount;
 use serde_json::json;
 
-use super::args::{Contender, ReplayArgs, SizeUnit};
+use super::args::{Contender, ReplayArgs, SizeUnit, cost_exponent_percent};
 use super::cache_size::CacheSize;
 use super::error::ReplayError;
 use super::input::TraceArgs;
@@ -48,6 +48,10 @@ pub struct TrainArgs {
     /// Unit of --cache-size.
     #[arg(long, value_enum, default_value_t)]
     by: SizeUnit,
+    /// Make the model weigh each key by its miss cost, raised to this power: 0 maximizes hits, and 1 minimizes origin time.
+    /// Compare values with `predis replay --cost-exponent`.
+    #[arg(long, value_name = "0..2", default_value = "0", value_parser = cost_exponent_percent)]
+    cost_exponent: u8,
     #[command(flatten)]
     key: KeyArgs,
     /// Print JSON instead of text.
@@ -83,6 +87,8 @@ pub fn train(args: &TrainArgs) -> Result<(), Failure> {
     let name = args.trace.short_name();
     let TrainingStats { model, intervals, .. } = cache.training_stats();
     let model = model.ok_or_else(|| ReplayError::TeachesNothing(name.clone()))?;
+    let model =
+        model.with_settings(Settings { cost_exponent_percent: args.cost_exponent, ..Settings::DEFAULT });
     // Without a date the same trace gives the same bytes.
     let draft = Draft { source: name, made_at_ms: 0, intervals: intervals as u64, parent: None };
     let text = sign(&draft, &model, &key).map_err(Failure::usage)?;

@@ -60,13 +60,22 @@ pub(super) struct LogColumns {
     pub(super) command: usize,
     pub(super) hit: usize,
     pub(super) tenant: usize,
+    /// The sampling rate, which the logs of older releases lack.
+    pub(super) keys_one_in: Option<usize>,
 }
 
 impl LogColumns {
     fn of(names: &[&str], time: Option<(usize, i64)>) -> Option<LogColumns> {
-        let [size, command, hit, tenant] =
-            ["size", "command", "hit", "tenant"].map(|wanted| names.iter().position(|name| *name == wanted));
-        Some(LogColumns { time: time?, size: size?, command: command?, hit: hit?, tenant: tenant? })
+        let [size, command, hit, tenant, keys_one_in] = ["size", "command", "hit", "tenant", "keysonein"]
+            .map(|wanted| names.iter().position(|name| *name == wanted));
+        Some(LogColumns {
+            time: time?,
+            size: size?,
+            command: command?,
+            hit: hit?,
+            tenant: tenant?,
+            keys_one_in,
+        })
     }
 }
 

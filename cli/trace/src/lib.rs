@@ -21,6 +21,7 @@ mod columns;
 mod commands;
 mod dates;
 mod error;
+mod key_sample;
 mod layout;
 mod monitor;
 mod numbers;
@@ -45,6 +46,7 @@ use binary::PackedRequests;
 use commands::Commands;
 use error::Fault;
 pub use error::{BadLine, TraceError};
+pub use key_sample::KeySample;
 use layout::Layout;
 use monitor::Monitor;
 use open::Input;
@@ -247,6 +249,16 @@ impl Trace {
         }
         batch.extend(std::iter::from_fn(|| self.commands.take(true)).take(BATCH));
         Ok(())
+    }
+
+    /// Reads only those rows of access logs that sample one key in `one_in`. With `None`, the first row that states a rate decides.
+    pub fn keep_sample(&mut self, one_in: Option<u32>) {
+        self.commands.sample.one_in = one_in;
+    }
+
+    /// Returns what the rows so far have shown about the sample of the keys.
+    pub fn sample(&self) -> KeySample {
+        self.commands.sample
     }
 
     /// Returns true if the trace is an access log that seems to lack most commands. A replay then says little about the cache.

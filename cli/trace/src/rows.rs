@@ -87,6 +87,15 @@ impl Rows {
     fn add_command(&mut self, log: LogColumns, commands: &mut Commands) -> Result<(), BadLine> {
         self.surplus()?;
         let field = |at: usize| self.records.span(at, at);
+        let keys_one_in = log.keys_one_in.map(field).filter(|text| !text.is_empty()).map(|text| {
+            let number = numbers::size(text, self.has_commas).and_then(|number| u32::try_from(number).ok());
+            number
+                .filter(|number| *number > 0)
+                .ok_or_else(|| BadLine::new("keys_one_in", text, "must be a positive number or empty"))
+        });
+        if !commands.sample.admits(keys_one_in.transpose()?) {
+            return Ok(());
+        }
         let name = field(log.command);
         // A subcommand counts as its container, which has no action.
         let container = name.split(|byte| *byte == b'|').next().unwrap_or(name);

@@ -45,6 +45,11 @@ pub fn estimate(args: &EstimateArgs) -> Result<(), Failure> {
             report?
         }
         None => {
+            if let Some(one_in) = args.trace.keys_one_in()?.filter(|one_in| *one_in > 1) {
+                return Err(Failure::usage(anyhow!(
+                    "an estimate needs all keys, but the access logs have one in {one_in}: use `predis replay`, or collect with --rate 100%"
+                )));
+            }
             let mut sample = Sample::default();
             let bar = progress_bar(args.json, crate::BYTES_TEMPLATE).with_message("reading");
             args.trace.for_each_batch(&bar, |batch| sample.add(batch))?;

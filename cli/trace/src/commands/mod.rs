@@ -17,7 +17,7 @@ mod requests;
 use bytes::Bytes;
 use predis_policy::ClientId;
 
-use super::Request;
+use super::{KeySample, Request};
 pub(super) use actions::{Action, Outcome};
 use matching::Matcher;
 use requests::Converter;
@@ -43,6 +43,8 @@ pub(super) struct Access {
 /// Converts a stream of accesses into one of requests.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
+    /// The keys whose rows are taken from an access log.
+    pub(super) sample: KeySample,
     matcher: Matcher,
     converter: Converter,
     known_misses: u64,
@@ -64,8 +66,11 @@ impl Commands {
         Some(request)
     }
 
-    /// Returns true if so few misses are followed by their writes that the log probably lacks most commands.
+    /// Returns true if so few misses are followed by their writes that the log probably lacks most commands of its keys.
+    /// A log that states its rate has them all.
     pub(super) fn looks_sampled(&self) -> bool {
-        self.known_misses >= MIN_MISSES && self.rebuilds < self.known_misses / MISSES_PER_WRITE
+        self.sample.one_in.is_none()
+            && self.known_misses >= MIN_MISSES
+            && self.rebuilds < self.known_misses / MISSES_PER_WRITE
     }
 }
