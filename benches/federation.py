@@ -2,9 +2,9 @@
 
 usage: python3 benches/federation.py PREDIS TRACES
 
-TRACES is a directory of NAME.csv.zst files with the columns time,key,size. It needs `zstd`. Each trace of a family is the newcomer in
-turn, and only the others contribute to the round. Gains over the built-in model are in points of hit ratio. The change of origin time is
-that of a second replay, with the generated miss costs `web` of miss_costs.py.
+TRACES is a directory of NAME.csv.zst files with the columns time,key,size. It needs `zstd`. Each trace of a family is the
+newcomer in turn, and only the others contribute to the round. Gains over the built-in model are in points of hit ratio. The
+change of origin time is that of a second replay, with the generated miss costs `web` of miss_costs.py.
 """
 
 import argparse
@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from miss_costs import MIXES, draw_costs, read_keys
+
+Words = list[str | Path]
 
 FAMILIES = [
     ["tencent_ns1326", "tencent_ns3300", "tencent_ns3906", "tencent_ns5592"],
@@ -56,7 +58,7 @@ class Experiment:
         self.predis = predis
         self.directory = directory
         self.cache_percent = cache_percent
-        self.signing_key = ["--key", directory / "signing.key"]
+        self.signing_key: Words = ["--key", directory / "signing.key"]
 
     def run(self, *words: str | Path) -> Any:
         """Runs a command, and returns its JSON output."""
@@ -79,11 +81,12 @@ class Experiment:
         place = Path(tempfile.mkdtemp(dir=self.directory))
         keys = {model.stem: self.run("federate", "key", "--identity", place / model.stem)["key"] for model in models}
         entries = "".join(f'{name} = "{key}"\n' for name, key in keys.items())
-        (place / "roster.toml").write_text(f"threshold = {len(models)}\ncost_exponent = 1\n{privacy}\n[participants]\n{entries}")
-        command = [self.predis, "federate", "round", "1", "--roster", place / "roster.toml", "--exchange", place / "exchange"]
+        roster = place / "roster.toml"
+        roster.write_text(f"threshold = {len(models)}\ncost_exponent = 1\n{privacy}\n[participants]\n{entries}")
+        command: Words = [self.predis, "federate", "round", "1", "--roster", roster, "--exchange", place / "shared"]
         processes = []
         for model in models:
-            own = ["--identity", place / model.stem, "--model", model, "--out", place / model.name, *self.signing_key]
+            own: Words = ["--identity", place / model.stem, "--model", model, "--out", place / model.name, *self.signing_key]
             processes.append(subprocess.Popen([*command, *own], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
         for process in processes:
             output, _ = process.communicate()
@@ -93,9 +96,9 @@ class Experiment:
 
     def replay(self, trace: Path, cache_size: int, models: list[Path], field: str) -> list[float]:
         """Returns a field of the report: first with the built-in model, and then with each other one."""
-        command: list[str | Path] = ["replay", trace, "--cache-size", str(cache_size), "--policy", "learned"]
-        starts: list[list[str | Path]] = [[], *(["--model", model, "--online"] for model in models)]
-        return [self.run(*command, *start)["policies"][0][field] for start in starts]
+        command: Words = ["replay", trace, "--cache-size", str(cache_size), "--policy", "learned"]
+        starts: list[Words] = [["--model", model, "--online"] for model in models]
+        return [self.run(*command, *start)["policies"][0][field] for start in [[], *starts]]
 
     def compare(self, keys: list[str], models: list[Path]) -> list[float]:
         """Returns each model's gain in each window, and then its change of origin time in the last one, in percent."""
