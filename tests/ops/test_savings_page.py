@@ -31,6 +31,13 @@ TYPED = {
     "origin_ms": ("12 ms", 12),
     "network_ms": ("0.3", 0.3),
 }
+ASSUMED = {
+    "revenue_month": ("$304,000", 304_000),
+    "revenue_percent_per_100_ms": ("0,5%", 0.5),
+    "reads_per_request": ("20", 20),
+    "training_wait_percent": ("30 %", 30),
+    "gpu_percent": ("60", 60),
+}
 
 
 def start_node(lab, policy, memory_bytes=MEMORY_BYTES):
@@ -138,6 +145,7 @@ def test_a_cache_that_is_not_full_claims_no_gain(lab, browser):
     ops = Ops(lab, start_node(lab, "learned")).start()
     visit(browser, f"{ops.url}/savings?baseline=lru")
     browser.get_by_text("No difference: the cache is not full").wait_for()
+    assert [outcome["value"] for outcome in ops.api.json("/api/savings")["outcomes"]] == [None] * 5
     check_appearance(browser, "savings-idle")
 
 
@@ -173,7 +181,7 @@ def test_prices_are_entered_by_keyboard_validated_and_kept(lab, browser):
     submit(browser.locator("#price-redis_month"), "1500")
     browser.get_by_text("Saved the prices.").wait_for()
     prices = {name: value for name, (_, value) in TYPED.items()}
-    prices["origin_hour"] = None
+    prices |= dict.fromkeys(["origin_hour", *ASSUMED])
     assert saved_prices(ops) == prices
     assert ops.api.json("/api/savings")["currency"] == "USD"
     assert any("setup: 77 to 1000.5" in entry["subject"] for entry in ops.api.json("/api/audit")["entries"])
@@ -201,6 +209,61 @@ def test_the_figures_follow_from_the_prices_on_screen_in_print_and_as_csv(priced
     browser.get_by_label("Compare with").select_option("none")
     browser.get_by_role("columnheader", name="No cache").wait_for()
     browser.wait_for_url(lambda url: "baseline=none" in url)
+
+
+def test_the_outcomes_appear_with_their_assumptions_and_follow_from_measured_time(priced, browser):
+    def outcomes(**query):
+        return {outcome["name"]: outcome for outcome in priced.api.json("/api/savings", **query)["outcomes"]}
+
+    absent = [name for name, outcome in outcomes().items() if outcome["value"] is None]
+    assert absent == ["revenue_impact", "training_time_reduction", "gpu_utilization_gain"]
+    visit(browser, f"{priced.url}/savings?baseline=none")
+    browser.locator('[data-stat="Revenue impact per month"]').get_by_role("link", name="Revenue per month").press("Enter")
+    for name, (text, _) in ASSUMED.items():
+        assert browser.evaluate("document.activeElement.name") == name
+        browser.keyboard.type("80" if name == "gpu_percent" else text)
+        browser.keyboard.press("Tab")
+    browser.keyboard.press("Enter")
+    browser.get_by_text("80% and a waiting share of 30% add up to more than 100%").wait_for()
+    assert saved_prices(priced)["revenue_month"] is None
+    submit(browser.locator("#price-gpu_percent"), "60")
+    browser.get_by_text("Saved the prices.").wait_for()
+    assert saved_prices(priced).items() >= {name: value for name, (_, value) in ASSUMED.items()}.items()
+
+    for baseline in ("lru", "none"):
+        report = priced.api.json("/api/savings", baseline=baseline)
+        rows = {row["name"]: row for row in report["rows"]}
+        latency = rows["read_latency"]
+        speedup = latency["baseline"] / latency["predis"]
+        baseline_time = 0.7 + 0.3 * speedup
+        expected = {
+            "ROI": 100 * report["net_savings"]["value"] / rows["cache_cost"]["predis"],
+            "Read speedup": speedup,
+            "Revenue impact per month": 304_000 * 0.005 * 20 * -latency["difference"] / 100,
+            "Training time reduction": 100 * (baseline_time - 1) / baseline_time,
+            "GPU utilization gain": 60 - 60 / baseline_time,
+        }
+        assert "origin time" in report["sources"]["measured"]
+        assert {outcome["label"]: outcome["value"] for outcome in report["outcomes"]} == pytest.approx(expected, rel=1e-9)
+
+    # Idle time moves the means, so what is shown lies between the replies before and after it.
+    visit(browser, f"{priced.url}/savings?baseline=none")
+    table = {line["Figure"]: line for line in download_csv(browser)}
+    for outcome in report["outcomes"]:
+        label = outcome["label"]
+        tile = browser.locator(f'[data-stat="{label}"]')
+        assert outcome["formula"] in tile.inner_text() and table[label]["Formula"] == outcome["formula"]
+        shown = [figure(browser, label), float(table[label]["Predis"])]
+        low, high = sorted([outcome["value"], outcomes(baseline="none")[outcome["name"]]["value"]])
+        assert all(low - 0.02 * abs(low) <= value <= high + 0.02 * abs(high) for value in shown), (label, shown, low, high)
+    assert (table["Reads per request"]["Predis"], table["Reads per request"]["Note"]) == ("20", "Entered")
+    check_appearance(browser, "savings-outcomes")
+    assert len(re.findall(rb"/Type /Page\b", browser.pdf())) == 1
+
+    free = {"origin_million": "1", "node_hour": "0", "gigabyte_month": "0", "redis_month": "0"}
+    assert priced.api.post("/api/savings/prices", values=free).status == 200
+    browser.locator('[data-stat="ROI"]').get_by_text("Predis costs nothing at these prices").wait_for()
+    assert outcomes()["roi"]["value"] is None
 
 
 def test_an_unknown_baseline_is_rejected_with_the_choices(ops):

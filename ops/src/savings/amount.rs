@@ -1,4 +1,4 @@
-//! Reads a number as people type it: `1,5`, `1,000.50`, `1 000,50 €`, `$3` or `12 ms`.
+//! Reads a number as people type it: `1,5`, `1,000.50`, `1 000,50 €`, `$3`, `12 ms` or `35%`.
 
 /// Amounts must be below this, so that no product of them overflows.
 pub(super) const LIMIT: f64 = 1e15;
@@ -40,6 +40,12 @@ pub(super) enum AmountError {
     Ambiguous { whole: String, fraction: String },
     #[error("has the unit {0:?}, but must be in milliseconds")]
     NotMilliseconds(String),
+    #[error("has the unit {0:?}, but must be a percentage")]
+    NotAPercentage(String),
+    #[error("is more than 100%")]
+    AboveHundredPercent,
+    #[error("has the unit {0:?}, but must be a plain number")]
+    NotACount(String),
     #[error("has the unit {0:?}, which is not a currency")]
     NotACurrency(String),
     #[error("is not in the selected currency, {0}")]
@@ -56,6 +62,23 @@ pub(super) fn milliseconds(text: &str) -> Result<f64, AmountError> {
     match split_unit(text)? {
         (digits, "" | "ms") => number(digits, false),
         (_, unit) => Err(AmountError::NotMilliseconds(unit.to_owned())),
+    }
+}
+
+/// Reads a percentage from 0 to 100.
+pub(super) fn percent(text: &str) -> Result<f64, AmountError> {
+    let value = match split_unit(text)? {
+        (digits, "" | "%") => number(digits, false)?,
+        (_, unit) => return Err(AmountError::NotAPercentage(unit.to_owned())),
+    };
+    if value <= 100.0 { Ok(value) } else { Err(AmountError::AboveHundredPercent) }
+}
+
+/// Reads a number without a unit. It may be a mean, so it need not be whole.
+pub(super) fn count(text: &str) -> Result<f64, AmountError> {
+    match split_unit(text)? {
+        (digits, "") => number(digits, false),
+        (_, unit) => Err(AmountError::NotACount(unit.to_owned())),
     }
 }
 

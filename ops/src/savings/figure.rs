@@ -16,6 +16,7 @@ pub(super) enum Input {
     Nodes,
     Memory,
     Latency,
+    OriginTime,
 }
 
 impl Input {
@@ -27,6 +28,7 @@ impl Input {
             Input::Nodes => "Measured node count",
             Input::Memory => "Measured memory",
             Input::Latency => "Measured command latency",
+            Input::OriginTime => "Measured origin time of most misses",
         }
     }
 }

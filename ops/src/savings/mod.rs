@@ -6,8 +6,9 @@
 //! | `usage.rs` | averages the stored series over a time range |
 //! | `bounds.rs` | gives an estimate its range |
 //! | `origin.rs` | totals the measured origin time, in all and by key pattern |
-//! | `prices.rs`, `amount.rs` | hold the user's prices, and read them as people type them |
+//! | `prices.rs`, `amount.rs` | hold the user's prices and assumptions, and read them as people type them |
 //! | `figure.rs`, `comparison.rs`, `timeline.rs` | compute the figures and the charts; pure |
+//! | `outcomes.rs` | derives return, speedup, revenue and training from the comparison; pure |
 //! | `routes.rs`, `report.rs` | serve them as JSON and CSV |
 //! | `roi.rs` | keeps `/api/roi` and the form `/roi` as they were released |
 
@@ -17,6 +18,7 @@ mod comparison;
 mod figure;
 mod measure;
 mod origin;
+mod outcomes;
 mod prices;
 mod report;
 mod roi;

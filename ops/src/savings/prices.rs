@@ -1,4 +1,4 @@
-//! The user's prices and latencies. None has a default, because it would be invented.
+//! The user's prices, latencies and assumptions. None has a default, because it would be invented.
 
 use super::amount;
 use serde::{Deserialize, Serialize};
@@ -17,10 +17,27 @@ pub(super) enum Field {
     OriginMs,
     NetworkMs,
     OriginHour,
+    RevenueMonth,
+    #[serde(rename = "revenue_percent_per_100_ms")]
+    RevenuePercentPer100Ms,
+    ReadsPerRequest,
+    TrainingWaitPercent,
+    GpuPercent,
+}
+
+/// What a field's number is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FieldUnit {
+    Money,
+    Milliseconds,
+    /// From 0 to 100.
+    Percent,
+    Count,
 }
 
 impl Field {
-    pub(super) const ALL: [Field; 8] = [
+    pub(super) const ALL: [Field; 13] = [
         Field::OriginMillion,
         Field::NodeHour,
         Field::GigabyteMonth,
@@ -29,6 +46,11 @@ impl Field {
         Field::OriginMs,
         Field::NetworkMs,
         Field::OriginHour,
+        Field::RevenueMonth,
+        Field::RevenuePercentPer100Ms,
+        Field::ReadsPerRequest,
+        Field::TrainingWaitPercent,
+        Field::GpuPercent,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -41,6 +63,11 @@ impl Field {
             Field::OriginMs => "origin_ms",
             Field::NetworkMs => "network_ms",
             Field::OriginHour => "origin_hour",
+            Field::RevenueMonth => "revenue_month",
+            Field::RevenuePercentPer100Ms => "revenue_percent_per_100_ms",
+            Field::ReadsPerRequest => "reads_per_request",
+            Field::TrainingWaitPercent => "training_wait_percent",
+            Field::GpuPercent => "gpu_percent",
         }
     }
 
@@ -54,6 +81,11 @@ impl Field {
             Field::OriginMs => "Origin read latency, ms",
             Field::NetworkMs => "Round-trip time to the cache, ms",
             Field::OriginHour => "Cost per hour of origin time",
+            Field::RevenueMonth => "Revenue per month",
+            Field::RevenuePercentPer100Ms => "Revenue change per 100 ms, %",
+            Field::ReadsPerRequest => "Reads per request",
+            Field::TrainingWaitPercent => "Waiting share of training, %",
+            Field::GpuPercent => "GPU utilization of training, %",
         }
     }
 
@@ -69,11 +101,45 @@ impl Field {
             Field::OriginHour => {
                 "Such as the price of a database core. It adds to the cost per read, or replaces it."
             }
+            Field::RevenueMonth => "Of the application that uses the cache.",
+            Field::RevenuePercentPer100Ms => {
+                "The share of revenue that is lost if every request takes 100 ms longer."
+            }
+            Field::ReadsPerRequest => "The cache reads that a user waits for, one after another.",
+            Field::TrainingWaitPercent => {
+                "The share of your training jobs' time in which they wait for reads, including misses."
+            }
+            Field::GpuPercent => "The mean over your training jobs.",
         }
     }
 
-    pub(super) fn is_money(self) -> bool {
-        !matches!(self, Field::OriginMs | Field::NetworkMs)
+    pub(super) fn unit(self) -> FieldUnit {
+        match self {
+            Field::OriginMillion
+            | Field::NodeHour
+            | Field::GigabyteMonth
+            | Field::RedisMonth
+            | Field::Setup
+            | Field::OriginHour
+            | Field::RevenueMonth => FieldUnit::Money,
+            Field::OriginMs | Field::NetworkMs => FieldUnit::Milliseconds,
+            Field::RevenuePercentPer100Ms | Field::TrainingWaitPercent | Field::GpuPercent => {
+                FieldUnit::Percent
+            }
+            Field::ReadsPerRequest => FieldUnit::Count,
+        }
+    }
+
+    /// Returns true if the field describes the user's business, and so affects no cost.
+    pub(super) fn is_assumption(self) -> bool {
+        matches!(
+            self,
+            Field::RevenueMonth
+                | Field::RevenuePercentPer100Ms
+                | Field::ReadsPerRequest
+                | Field::TrainingWaitPercent
+                | Field::GpuPercent
+        )
     }
 }
 
@@ -104,7 +170,7 @@ impl Baseline {
 
 /// Everything that the form saves.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredPrices", into = "StoredPrices")]
 pub(super) struct Prices {
     pub(super) values: BTreeMap<Field, f64>,
     /// An ISO 4217 code. It only labels amounts; nothing is converted.
@@ -112,8 +178,32 @@ pub(super) struct Prices {
     /// The baseline for requests that name none, such as the Overview's.
     pub(super) baseline: Baseline,
     /// Whether these are the demo's prices rather than the user's.
-    #[serde(skip)]
     pub(super) is_example: bool,
+}
+
+/// [`Prices`] in the store.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredPrices {
+    values: BTreeMap<Field, f64>,
+    /// An earlier release discards the whole record if `values` has a name that it does not know, but it ignores this field.
+    assumptions: BTreeMap<Field, f64>,
+    currency: Option<String>,
+    baseline: Baseline,
+}
+
+impl From<Prices> for StoredPrices {
+    fn from(prices: Prices) -> StoredPrices {
+        let (assumptions, values) = prices.values.into_iter().partition(|(field, _)| field.is_assumption());
+        StoredPrices { values, assumptions, currency: prices.currency, baseline: prices.baseline }
+    }
+}
+
+impl From<StoredPrices> for Prices {
+    fn from(StoredPrices { mut values, assumptions, currency, baseline }: StoredPrices) -> Prices {
+        values.extend(assumptions);
+        Prices { values, currency, baseline, is_example: false }
+    }
 }
 
 /// The form as it was typed. An empty or absent field has no value.
@@ -147,10 +237,11 @@ impl Form {
             problems.push(Problem { field: "currency", message });
         }
         for (&field, text) in self.values.iter().filter(|(_, text)| !text.trim().is_empty()) {
-            let value = if field.is_money() {
-                amount::money(text, &mut prices.currency)
-            } else {
-                amount::milliseconds(text)
+            let value = match field.unit() {
+                FieldUnit::Money => amount::money(text, &mut prices.currency),
+                FieldUnit::Milliseconds => amount::milliseconds(text),
+                FieldUnit::Percent => amount::percent(text),
+                FieldUnit::Count => amount::count(text),
             };
             match value {
                 Ok(value) => drop(prices.values.insert(field, value)),
@@ -160,6 +251,7 @@ impl Form {
                 }),
             }
         }
+        problems.extend(prices.contradiction());
         if problems.is_empty() { Ok(prices) } else { Err(problems) }
     }
 }
@@ -197,6 +289,19 @@ impl Prices {
 
     pub(super) fn get(&self, field: Field) -> Option<f64> {
         self.values.get(&field).copied()
+    }
+
+    /// Returns a problem if the assumptions cannot all be true.
+    fn contradiction(&self) -> Option<Problem> {
+        let gpu = self.get(Field::GpuPercent)?;
+        let waiting = self.get(Field::TrainingWaitPercent)?;
+        (gpu + waiting > 100.0).then(|| Problem {
+            field: Field::GpuPercent.name(),
+            message: format!(
+                "{}: {gpu}% and a waiting share of {waiting}% add up to more than 100%, but a GPU is idle while it waits.",
+                Field::GpuPercent.label()
+            ),
+        })
     }
 
     /// Describes how these prices differ from `previous`, for the audit log.
@@ -251,6 +356,41 @@ mod tests {
             ("setup", r#"One-time migration cost: "-1" is negative."#),
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn assumptions_are_read_in_their_units() {
+        let values = json!({
+            "revenue_month": "1.200.000 €", "revenue_percent_per_100_ms": "0,5 %", "reads_per_request": "2.5",
+            "training_wait_percent": "33.3%", "gpu_percent": "66.7",
+        });
+        let prices = parse(json!({"values": values})).unwrap();
+        assert_eq!(Vec::from_iter(prices.values.into_values()), [1_200_000.0, 0.5, 2.5, 33.3, 66.7]);
+    }
+
+    #[test]
+    fn impossible_assumptions_are_explained() {
+        for (values, explanation) in [
+            (json!({"gpu_percent": "101"}), r#""101" is more than 100%."#),
+            (json!({"training_wait_percent": "3 h"}), r#"has the unit "h", but must be a percentage."#),
+            (json!({"revenue_percent_per_100_ms": "-1%"}), "is negative."),
+            (json!({"reads_per_request": "5%"}), "but must be a plain number."),
+            (json!({"gpu_percent": "80", "training_wait_percent": "35"}), "a GPU is idle while it waits."),
+        ] {
+            let problems = parse(json!({"values": values})).unwrap_err();
+            assert!(problems.len() == 1 && problems[0].message.ends_with(explanation), "{problems:?}");
+        }
+    }
+
+    #[test]
+    fn the_stored_prices_keep_the_form_of_earlier_releases() {
+        let earlier = json!({"values": {"setup": 5.0}, "currency": "EUR", "baseline": "lfu"});
+        let mut prices = Prices::deserialize(&earlier).unwrap();
+        assert_eq!((prices.get(Field::Setup), prices.baseline), (Some(5.0), Baseline::Lfu));
+        prices.values.insert(Field::GpuPercent, 60.0);
+        let stored = json!(prices);
+        assert_eq!(stored["values"], earlier["values"]);
+        assert_eq!(Prices::deserialize(&stored).unwrap(), prices);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use super::{
     comparison::{Bound, Comparison, LruMemory, Payback, Period, Row, Unit},
     figure::{Figure, Input},
     origin::{OriginTime, Pattern},
-    prices::{Baseline, Field, Prices},
+    outcomes::{Outcome, OutcomeUnit, outcomes},
+    prices::{Baseline, Field, FieldUnit, Prices},
     usage::{LruCurve, Means},
 };
 use crate::{
@@ -19,6 +20,8 @@ struct FieldView {
     name: Field,
     label: &'static str,
     hint: &'static str,
+    unit: FieldUnit,
+    is_assumption: bool,
     value: Option<f64>,
 }
 
@@ -57,7 +60,7 @@ impl Sources {
         let mut measured = vec!["reads", "hits", "nodes", "memory", "command time"];
         let mut simulated = vec!["the hits of Redis"];
         let mut entered = Vec::new();
-        if Field::ALL.iter().any(|field| field.is_money() && prices.get(*field).is_some()) {
+        if prices.values.keys().any(|field| field.unit() == FieldUnit::Money && !field.is_assumption()) {
             entered.push("prices");
         }
         entered.extend(prices.get(Field::NetworkMs).map(|_| "round-trip time"));
@@ -104,6 +107,7 @@ pub(super) struct Report {
     net_savings: NetSavings,
     payback: Payback,
     lru_memory: LruMemory,
+    outcomes: Vec<Outcome>,
     formulas: Formulas,
     prices: Vec<FieldView>,
 }
@@ -118,8 +122,14 @@ impl Report {
         let [comparison, upper_end] =
             means.usage.range().map(|usage| Comparison::new(&usage, prices, baseline));
         let net_savings = comparison.net_savings_per_day() * period.days();
-        let field =
-            |name: Field| FieldView { name, label: name.label(), hint: name.hint(), value: prices.get(name) };
+        let field = |name: Field| FieldView {
+            name,
+            label: name.label(),
+            hint: name.hint(),
+            unit: name.unit(),
+            is_assumption: name.is_assumption(),
+            value: prices.get(name),
+        };
         Report {
             baseline,
             baseline_label: baseline.label(),
@@ -139,6 +149,7 @@ impl Report {
             },
             payback: comparison.payback(),
             lru_memory: LruMemory::new(&means.usage.estimate, curve.as_ref()),
+            outcomes: outcomes([&comparison, &upper_end], prices, period),
             formulas: FORMULAS,
             prices: Field::ALL.map(field).into(),
         }
@@ -201,6 +212,16 @@ impl Report {
             LruMemory::Unknown { missing } => (None, missing_note([missing])),
         };
         add("Memory that LRU would need", "bytes", bytes, FORMULAS.lru_memory, &note);
+        for Outcome { label, unit, value, upper_end, formula, missing, undefined, .. } in &self.outcomes {
+            let unit = match unit {
+                OutcomeUnit::Percent => "percent",
+                OutcomeUnit::Times => "times",
+                OutcomeUnit::Money => money,
+                OutcomeUnit::PercentagePoints => "percentage points",
+            };
+            add(label, unit, value.value(), formula, undefined.unwrap_or(&missing_note(missing)));
+            add(&format!("{label}, upper end"), unit, upper_end.value(), "", "");
+        }
         add("Measured time", "seconds", self.measured_s, "", "");
         add("Measured time of the baseline", "seconds", self.baseline_measured_s, "", "");
         for field in &self.prices {
@@ -209,7 +230,13 @@ impl Report {
                 Some(_) if self.is_example => "Example price: enter your own",
                 Some(_) => "Entered",
             };
-            add(field.label, if field.name.is_money() { money } else { "ms" }, field.value, "", note);
+            let unit = match field.unit {
+                FieldUnit::Money => money,
+                FieldUnit::Milliseconds => "ms",
+                FieldUnit::Percent => "percent",
+                FieldUnit::Count => "count",
+            };
+            add(field.label, unit, field.value, "", note);
         }
         if let Some(TimeRange { from, to }) = self.measured_period {
             add("First measurement", "Unix time", Some(from.round()), "", "");
@@ -296,6 +323,8 @@ mod tests {
             r#""Payback","days",,,,"migration cost ÷ net savings per day","Missing: One-time migration cost""#,
             r#""Origin time spent","seconds",240,600,-360,"time from each miss to its write","Measured""#,
             r#""Origin time spent, with the lower end of the baseline","seconds",240,540,-300,"","Measured""#,
+            r#""GPU utilization gain","percentage points",,,,"GPU utilization × training time reduction","Missing: Waiting share of training, % / GPU utilization of training, %""#,
+            r#""Reads per request","count",,,,"","Not entered""#,
             r#""Origin time of other keys","seconds",240,,,"","Measured""#,
             r#""Cost per node-hour","EUR",0.5,,,"","Example price: enter your own""#,
         ] {
@@ -310,6 +339,8 @@ mod tests {
         assert_close(json["net_savings"]["value"].as_f64(), 3.8);
         assert_close(json["net_savings"]["upper_end"].as_f64(), 14.6);
         assert_close(json["rows"][5]["difference"].as_f64(), -3.8);
+        assert_close(json["outcomes"][0]["value"].as_f64(), 380.0 / 37.0);
+        assert_close(json["outcomes"][0]["upper_end"].as_f64(), 1_460.0 / 37.0);
     }
 
     #[test]

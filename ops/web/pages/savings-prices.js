@@ -1,4 +1,4 @@
-// The form in which the user enters prices. The console reads them, so that there is one parser.
+// The form in which the user enters prices and assumptions. The console reads them, so that there is one parser.
 
 import { toast } from "../lib/action.js";
 import { ApiError, messageOf, post } from "../lib/api.js";
@@ -86,6 +86,7 @@ class Field {
 export function pricesCard(page, load) {
   const canSave = page.session.can.operate;
   const fieldBox = h("div", { class: "fields" });
+  const assumptionBox = h("div", { class: "fields" });
   const failure = h("p", { class: "bad", role: "alert" });
   /** @type {Field[]} */
   let fields = [];
@@ -97,7 +98,8 @@ export function pricesCard(page, load) {
     currency.disabled = !canSave;
     fields = report.prices.map((price) => new Field(price, input()));
     fields.push(new Field({ name: "currency", label: "Currency", hint: "Of all prices. Nothing is converted." }, currency));
-    fieldBox.append(...fields.map((field) => field.element));
+    const assumptions = new Set(report.prices.filter((price) => price.is_assumption).map((price) => price.name));
+    for (const field of fields) (assumptions.has(field.name) ? assumptionBox : fieldBox).append(field.element);
     fields.find((field) => `#${field.control.id}` === location.hash)?.control.focus();
   };
   const update = async () => {
@@ -142,6 +144,13 @@ export function pricesCard(page, load) {
       "form",
       { class: "stack", onsubmit: save },
       fieldBox,
+      h(
+        "fieldset",
+        null,
+        h("legend", null, "Assumptions"),
+        h("p", { class: "note hint" }, "For revenue and training. Enter what is true now, with Predis, or leave them empty."),
+        assumptionBox,
+      ),
       failure,
       h("div", { class: "row save" }, h("button", { class: "primary", disabled: !canSave }, "Save prices"), h("span", { class: "note" }, remark)),
     ),

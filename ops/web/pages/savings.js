@@ -1,9 +1,9 @@
-// The Savings page: what Predis and a baseline cost, the difference, and when it pays back.
+// The Savings page: what Predis and a baseline cost, the difference, when it pays back, and what it means for the business.
 
 import { withQuery } from "../lib/api.js";
 import { paletteColor } from "../lib/colors.js";
 import { h } from "../lib/dom.js";
-import { MISSING, dateTime, format, plural } from "../lib/format.js";
+import { MISSING, dateTime, exact, format, plural } from "../lib/format.js";
 import { Plot } from "../lib/plot.js";
 import { card, empty, grid, meter, notice, properties, quantity, stats, table } from "../lib/widgets.js";
 import { originDifference, originSection } from "./savings-origin.js";
@@ -43,6 +43,17 @@ import { fieldLink, pricesCard } from "./savings-prices.js";
  */
 
 /**
+ * @typedef {object} Outcome
+ * @property {string} label
+ * @property {"percent" | "times" | "money" | "percentage_points"} unit
+ * @property {number | null} value
+ * @property {number | null} upper_end
+ * @property {string} formula
+ * @property {Input[]} missing
+ * @property {string | null} undefined
+ */
+
+/**
  * The reply of /api/savings.
  * @typedef {object} Report
  * @property {"none" | "lru" | "lfu"} baseline
@@ -59,8 +70,9 @@ import { fieldLink, pricesCard } from "./savings-prices.js";
  * @property {{ value: number | null, upper_end: number | null, missing: Input[] }} net_savings
  * @property {{ state: "after", days: number } | { state: "never" } | { state: "unknown", missing: Input[] }} payback
  * @property {MeasuredLruMemory | { state: "not_full" } | { state: "unknown", missing: Input }} lru_memory
+ * @property {Outcome[]} outcomes
  * @property {{ net_savings: string, payback: string, lru_memory: string }} formulas
- * @property {{ name: string, label: string, hint: string, value: number | null }[]} prices
+ * @property {{ name: string, label: string, hint: string, is_assumption: boolean, value: number | null }[]} prices
  */
 
 /**
@@ -184,14 +196,50 @@ function extrapolation({ measured_s: measuredS, baseline_measured_s: baselineS, 
 }
 
 /**
+ * @param {Stat} stat
+ * @param {string} formula
+ * @returns {Stat}
+ */
+function withFormula(stat, formula) {
+  return { ...stat, detail: h("span", null, stat.detail, h("span", { class: "formula" }, `= ${formula}`)) };
+}
+
+/**
+ * @param {Outcome} outcome
+ * @param {string | null} currency
+ * @returns {Stat}
+ */
+function outcomeStat({ label, unit, value, upper_end: upper, missing, undefined: whyUndefined }, currency) {
+  if (value === null) return { label, value: MISSING, detail: whyUndefined ?? missingNote(missing) };
+  /** @type {(number: number) => string} */
+  const text = {
+    percent: (/** @type {number} */ percent) => (Math.abs(percent) < 100 ? format(percent / 100, "ratio") : `${exact(percent)}%`),
+    times,
+    money: (/** @type {number} */ amount) => money(amount, currency),
+    percentage_points: (/** @type {number} */ points) => format(points / 100, "points"),
+  }[unit];
+  const neutral = unit === "times" ? 1 : 0;
+  const best = upper ?? value;
+  const remarks = [best < neutral && "Worse than the baseline.", text(best) !== text(value) && `At best ${text(best)}.`];
+  const tone = value < neutral ? "bad" : "good";
+  return { label, value: h("data", { value }, text(value)), detail: remarks.filter(Boolean).join(" "), tone: value === neutral ? undefined : tone };
+}
+
+/**
+ * @param {Report} report
+ * @returns {HTMLElement}
+ */
+function outcomes(report) {
+  const element = stats(...report.outcomes.map((outcome) => withFormula(outcomeStat(outcome, report.currency), outcome.formula)));
+  element.classList.add("outcomes");
+  return element;
+}
+
+/**
  * @param {Report} report
  * @returns {HTMLElement}
  */
 function headline(report) {
-  const withFormula = (/** @type {Stat} */ stat, /** @type {string} */ formula) => ({
-    ...stat,
-    detail: h("span", null, stat.detail, h("span", { class: "formula" }, `= ${formula}`)),
-  });
   return stats(
     withFormula(netSavingsStat(report), report.formulas.net_savings),
     withFormula(paybackStat(report), report.formulas.payback),
@@ -391,6 +439,7 @@ export function render(page) {
     page.live(load, (report) => [
       h("div", { class: "notices" }, notices(report)),
       headline(report),
+      outcomes(report),
       report.measured_s !== null && h("p", { class: "note" }, extrapolation(report)),
     ]),
     originSection(page, query),
