@@ -164,8 +164,9 @@ impl Plan {
         if let Step::Train { tenant, .. } | Step::KeepModel { tenant, .. } = step
             && let Some(tenant) = self.tenants.get_mut(tenant)
         {
+            // A search for a first model may have had too little of the new workload, so a drift stays due.
+            tenant.is_after_drift &= tenant.first_model.is_some();
             tenant.first_model = tenant.first_model.and_then(|first| first.after_search(at_ms));
-            tenant.is_after_drift = false;
             tenant.due_ms = at_ms.saturating_add(self.settings.interval_ms);
             tenant.not_before_ms = at_ms.saturating_add(self.settings.pause_ms);
         }
@@ -252,7 +253,10 @@ impl Tenant {
         // Costs may have begun to differ before this trainer started, or while the tenant or an old node ruled them out.
         if snapshot.have_all_replied() {
             let weighs_costs = snapshot.objective(name) == Objective::OriginTime;
-            self.is_after_drift |= weighs_costs && !self.weighs_costs;
+            if weighs_costs && !self.weighs_costs {
+                self.is_after_drift = true;
+                self.first_model.iter_mut().for_each(|first| first.due_ms = 0);
+            }
             self.weighs_costs = weighs_costs;
         }
         has_drifted
@@ -263,7 +267,9 @@ impl Tenant {
         let production = snapshot.ids(name, ModelStatus::Production).next();
         if self.production.as_deref() != production {
             self.production = production.map(str::to_owned);
-            self.first_model = None;
+            if self.first_model.take().is_some() {
+                self.is_after_drift = false;
+            }
             let promoted =
                 production.and_then(|id| snapshot.model(id)).filter(|model| !snapshot.was_restored(model));
             self.probation = promoted.map(|model| {

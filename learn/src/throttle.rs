@@ -1,6 +1,6 @@
 //! Limits what searches take from a process that also serves clients.
 //!
-//! A search runs at the lowest priority. That does not help under a container's CPU quota, so it also sleeps between short bursts.
+//! A search runs at a low priority. That does not help under a container's CPU quota, so it also sleeps between short bursts.
 //! Afterwards, the next one waits until the average use of the CPU is small.
 
 use std::cell::Cell;
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use predis_types::lock;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The highest nice value.
-const LOWEST_PRIORITY: i32 = 19;
+/// The nice value of a search. With the highest, it would hardly advance on a machine that the application keeps busy.
+const PRIORITY: i32 = 10;
 
 /// A search sleeps this many times as long as it has worked, so it uses at most a quarter of a core.
 const SLEEP_FACTOR: u32 = 3;
@@ -48,7 +48,7 @@ impl Throttle {
     pub(crate) fn run<T>(&self, search: impl FnOnce(&dyn Fn()) -> T) -> T {
         // On Linux, a nice value belongs to the thread. Elsewhere this would slow the whole server down.
         if cfg!(target_os = "linux") {
-            let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
+            let _ = rustix::process::setpriority_process(None, PRIORITY);
         }
         let began = Instant::now();
         let cpu_at_start = thread_cpu_time();

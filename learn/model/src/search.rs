@@ -28,7 +28,7 @@ use crate::sample::{Access, Sample};
 pub use history::{History, HistoryRequest, HistorySource};
 pub use ranking::{Kind, Ranking, Row};
 use replay::{Replay, Statistics};
-pub use window::{Readiness, Wait, Window};
+pub use window::{Readiness, Wait, Window, min_gain_on};
 
 /// The minimum number of reads on which candidates are scored.
 const MIN_SCORED_READS: u64 = 1_000;

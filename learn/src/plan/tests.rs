@@ -245,6 +245,18 @@ fn a_first_model_is_sought_at_once_and_then_a_few_more_times() {
 }
 
 #[test]
+fn costs_that_turn_out_to_differ_end_the_pause_before_a_first_model() {
+    let mut rig = seeking(Rig::new());
+    rig.expect_step(1, 0, "first model");
+    rig.node().judgements[0].objective = "origin_time".into();
+    rig.expect_step(1, 0, "first model");
+    for pause_s in [60, 180, 600] {
+        rig.expect_step(pause_s, 0, "first model");
+    }
+    rig.expect_step(180, 0, "drift detected");
+}
+
+#[test]
 fn a_first_model_is_not_sought_once_one_has_been_promoted() {
     assert_eq!(seeking(Rig::with("production")).pass(100, 0), "");
     assert_eq!(seeking(Rig::with("rolled_back")).pass(100, 0), "");

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use predis_model::search::{Outcome, Readiness, Wait};
+use predis_model::search::{Outcome, Readiness, Wait, min_gain_on};
 use tokio::task::JoinHandle;
 
 use super::archive::Archive;
@@ -111,6 +111,7 @@ impl Searches {
                     if let Some(reason) = self.throttle.as_ref().and_then(Throttle::obstacle) {
                         return Err(LearnError::Postponed(reason));
                     }
+                    let min_gain = min_gain_on(&windows, &survey.summaries, min_gain);
                     let earlier = self.archive.models_of(tenant, &survey.trusted_signers);
                     let logs = self.access_logs.clone().map(|logs| (logs, nodes.first_channel.clone()));
                     let run = metrics.clone().measure_run(survey.search(

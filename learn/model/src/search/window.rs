@@ -9,12 +9,19 @@ use crate::sample::Summary;
 const MAX_NODES: usize = 4;
 
 /// The least traffic that a search needs.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Minimum {
     /// The accesses in all windows together.
     accesses: u64,
     /// The accesses for each entry of the replayed caches.
     accesses_per_entry: u64,
+}
+
+impl Minimum {
+    /// Returns the accesses that caches with this many entries need.
+    fn accesses_for(self, entries: u64) -> u64 {
+        self.accesses.max(entries.saturating_mul(self.accesses_per_entry))
+    }
 }
 
 /// With less, the contents of the replayed caches hardly turn over, and small gains do not show.
@@ -23,6 +30,10 @@ const THOROUGH: Minimum = Minimum { accesses: 40_000, accesses_per_entry: 8 };
 /// Enough to find a large gain, such as that of weighing miss costs. A search only proposes a model, so a short one cannot
 /// weaken the experiment that decides on it.
 const EARLY: Minimum = Minimum { accesses: 12_000, accesses_per_entry: 2 };
+
+/// The lead over the control that a candidate needs on less than [`THOROUGH`] traffic. Chance alone produces smaller ones, and such
+/// a candidate would occupy the experiment for minutes.
+const EARLY_MIN_GAIN: f64 = 0.01;
 
 /// Drift is detected no earlier than this many accesses after the workload has changed.
 const DETECTION_LAG: u64 = 3_000;
@@ -84,7 +95,12 @@ impl Wait {
             let waited = summary.total_accesses - *first_total;
             let recent =
                 since_drift.map_or(u64::MAX, |since| since.max(waited).saturating_add(DETECTION_LAG));
-            let accesses = recent.min(summary.accesses);
+            let mut accesses = recent.min(summary.accesses);
+            if minimum == EARLY {
+                // Finding that costs differ counts as drift, but the traffic since the cache became full has those costs too.
+                let since_full = summary.total_accesses.saturating_add(DETECTION_LAG).min(summary.accesses);
+                accesses = accesses.max(since_full.min(EARLY.accesses_for(summary.entries)));
+            }
             // A node that gets little traffic is left out, so that it does not hold up the others.
             if accesses > 0 && accesses >= summary.entries.saturating_mul(minimum.accesses_per_entry / 2) {
                 windows.push(Window { node, accesses });
@@ -92,14 +108,19 @@ impl Wait {
         }
         windows.sort_by_key(|window| Reverse(window.accesses));
         windows.truncate(MAX_NODES);
-        let accesses: u64 = windows.iter().map(|window| window.accesses).sum();
-        let entries: u64 = windows.iter().map(|window| summaries[&window.node].entries).sum();
-        if accesses >= minimum.accesses.max(entries.saturating_mul(minimum.accesses_per_entry)) {
-            Readiness::Ready(windows)
-        } else {
-            Readiness::Collecting
-        }
+        if reaches(&windows, summaries, minimum) { Readiness::Ready(windows) } else { Readiness::Collecting }
     }
+}
+
+fn reaches(windows: &[Window], summaries: &BTreeMap<u64, Summary>, minimum: Minimum) -> bool {
+    let accesses: u64 = windows.iter().map(|window| window.accesses).sum();
+    let entries = windows.iter().map(|window| summaries[&window.node].entries).sum();
+    accesses >= minimum.accesses_for(entries)
+}
+
+/// Returns the lead that makes a candidate better on these windows. It exceeds the trainer's `min_gain` if they are short.
+pub fn min_gain_on(windows: &[Window], summaries: &BTreeMap<u64, Summary>, min_gain: f64) -> f64 {
+    if reaches(windows, summaries, THOROUGH) { min_gain } else { min_gain.max(EARLY_MIN_GAIN) }
 }
 
 #[cfg(test)]
@@ -146,6 +167,18 @@ mod tests {
         assert_eq!(poll(&mut Wait::early(), &since_full(9_000)), ready(&[12_000]));
         assert_eq!(poll(&mut Wait::early(), &since_full(25_000)), ready(&[28_000]));
         assert_eq!(poll(&mut Wait::default(), &since_full(25_000)), Readiness::Collecting);
+    }
+
+    #[test]
+    fn a_drift_does_not_restart_the_wait_for_a_first_model() {
+        assert_eq!(poll(&mut Wait::early(), &[summary(20_000, Some(0))]), ready(&[12_000]));
+    }
+
+    #[test]
+    fn a_short_window_must_show_a_large_gain() {
+        let summaries = [(1, summary(50_000, None))].into();
+        let min_gain = |accesses| min_gain_on(&[Window { node: 1, accesses }], &summaries, 0.001);
+        assert_eq!([min_gain(39_999), min_gain(40_000)], [0.01, 0.001]);
     }
 
     #[test]
