@@ -8,7 +8,7 @@ use predis_types::PartitionCount;
 use std::{sync::Arc, time::Duration};
 
 /// Prefixes of the families that the node in this test cannot export: they need TLS, a second node, NVML, the
-/// append-only log, measured misses or the policy `learned`.
+/// append-only log, measured misses or a particular policy.
 const CONDITIONAL: &[&str] = &[
     "predis_tls_",
     "predis_append_log_free_bytes",
@@ -18,6 +18,7 @@ const CONDITIONAL: &[&str] = &[
     "predis_gpu_",
     "predis_pattern_",
     "predis_shadow_",
+    "predis_learned_estimate_",
     "predis_drift",
     "predis_policy_",
     "predis_model_",

@@ -11,7 +11,13 @@ use predis_ops::{
     Cluster, Config, ConsoleOptions, ConsoleTls, Grant, LoginFailure, Ops, PasswordServer, Protection,
 };
 use predis_types::Secret;
-use std::{convert::Infallible, fmt, net::TcpListener, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    fmt,
+    net::{IpAddr, TcpListener},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
@@ -59,13 +65,11 @@ impl ConsolePort {
             .with_context(|| format!("console-port: cannot listen on {addr}"))
             .map_err(Failure::failed)?;
         if !listener.local_addr().map_err(Failure::failed)?.ip().to_canonical().is_loopback() {
-            options.allowed_hosts.extend(
-                own.console_bind
-                    .host
-                    .parse()
-                    .ok()
-                    .filter(|_| own.console_bind.host.parse::<std::net::IpAddr>().is_err()),
-            );
+            // The name that the console listens on need not be listed.
+            let host = &own.console_bind.host;
+            if host.parse::<IpAddr>().is_err() {
+                options.allowed_hosts.extend(host.parse().ok());
+            }
             // A password that clients send only with TLS must not cross the network without it here.
             let files = settings.path("tls-cert-file").zip(settings.path("tls-key-file"));
             match files.filter(|_| own.tls_port != 0) {

@@ -96,3 +96,16 @@ impl ServiceThread {
         let _ = self.ended.await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_supervisor_learns_of_an_error_and_of_a_panic() {
+        let mut failing = ServiceThread::spawn("test", async |_| anyhow::bail!("no disk")).unwrap();
+        assert_eq!(failing.failure().await.to_string(), "no disk");
+        let mut panicking = ServiceThread::spawn("test", async |_| panic!("a bug")).unwrap();
+        assert_eq!(panicking.failure().await.to_string(), "it has panicked");
+    }
+}
