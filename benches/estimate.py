@@ -33,21 +33,20 @@ def measure(results: Path, first_request: int) -> tuple[float, float]:
 def run(args: argparse.Namespace, framework: str, lab: Any) -> str:
     """Runs one framework's application on both servers, and returns its row."""
     write_requests(lab.directory / "requests", read_keys(args.trace)[: args.rate * args.duration])
-    ports = [
-        start_redis(lab, args.redis_server, args.policy, args.memory).port,
-        lab.standalone("--save", "", "--maxmemory", args.memory, "--maxmemory-policy", "learned").port,
-    ]
+    predis = lab.standalone("--save", "", "--maxmemory", args.memory, "--maxmemory-policy", "learned")
+    ports = [start_redis(lab, args.redis_server, args.policy, args.memory).port, predis.port]
     results = [lab.directory / f"{port}.json" for port in ports]
     apps = [
-        lab.spawn("app", *COMMANDS[framework], port, args.rate, lab.directory / "requests", result, stdin=subprocess.DEVNULL)
+        lab.spawn(f"app-{port}", *COMMANDS[framework], port, args.rate, lab.directory / "requests", result)
         for port, result in zip(ports, results, strict=True)
     ]
     time.sleep(args.warm_up)
     command = [lab.binary, "estimate", f"127.0.0.1:{ports[0]}", "--duration", f"{args.duration - args.warm_up}s", "--json"]
     report = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
-    print(json.dumps(report), file=sys.stderr)
-    if any(app.wait() for app in apps):
-        sys.exit((lab.directory / "app.log").read_text())
+    print(json.dumps(report), predis.log(), sep="\n", file=sys.stderr)
+    for name, port, app in zip(("Redis", "Predis"), ports, apps, strict=True):
+        if app.wait():
+            sys.exit(f"the application on {name} has failed:\n{(lab.directory / f'app-{port}.log').read_text()}")
 
     first_request = args.rate * (args.duration + args.warm_up) // 2
     (redis_hits, redis_ms), (predis_hits, predis_ms) = (measure(result, first_request) for result in results)

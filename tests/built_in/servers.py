@@ -40,7 +40,7 @@ def read_through(client, numbers, has_costs):
     values = client.mget([f"item:{number}" for number in numbers])
     with client.pipeline(transaction=False) as writes:
         for number in {number for number, value in zip(numbers, values, strict=True) if value is None}:
-            writes.set(f"item:{number}", VALUE)
+            writes.set(f"item:{number}", VALUE, ex=3600)
             writes.execute_command("PREDIS.HINT", f"item:{number}", "COST", cost_ms(number) if has_costs else 10)
         writes.execute()
 

@@ -24,7 +24,7 @@ def percent(text):
     return float(text.removesuffix("%"))
 
 
-@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru"])
 def test_info_on_every_node_has_the_saving_and_nothing_is_trained(lab, policy):
     primary, replica = lab.cluster(*SMALL, "--maxmemory-policy", policy, mode="standalone", size=2)
     assert learning(primary) == {"trainer": "none", "learned_estimate": "collecting"}
@@ -53,9 +53,16 @@ def test_no_gain_is_claimed_where_lru_is_perfect(lab):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("flags", [[], [*SMALL, "--maxmemory-policy", "volatile-lru"], ["--maxmemory-policy", "allkeys-lru"]])
+@pytest.mark.parametrize("flags", [[], [*SMALL, "--maxmemory-policy", "volatile-ttl"], ["--maxmemory-policy", "allkeys-lru"]])
 def test_without_shadow_caches_there_is_no_estimate(lab, flags):
     assert learning(lab.standalone(*flags)) == {"trainer": "none", "learned_estimate": "unavailable"}
+
+
+def test_a_volatile_policy_has_no_estimate_while_many_keys_lack_a_ttl(lab):
+    node = lab.standalone(*SMALL, "--maxmemory-policy", "volatile-lru")
+    wait_until(lambda: learning(node)["learned_estimate"] == "collecting", "the policy is simulated")
+    node.client.set("kept", "v" * 100_000)
+    wait_until(lambda: learning(node)["learned_estimate"] == "unavailable", "it is no longer simulated")
 
 
 def test_the_console_shows_the_figures_of_info(lab, browser):

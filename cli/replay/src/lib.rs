@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use predis_policy::{Model, PolicyKind, Settings};
+use predis_policy::{Model, PolicyKind};
 
 use args::Contender;
 pub use args::ReplayArgs;
@@ -86,10 +86,7 @@ pub fn run(args: &ReplayArgs) -> Result<(), Failure> {
 /// The model that the policy learned is to go by, if one is named.
 fn model(args: &ReplayArgs) -> Result<Option<Arc<Model>>, Failure> {
     let Some(path) = &args.model else {
-        let weighted = |cost_exponent_percent| {
-            Model::start().with_settings(Settings { cost_exponent_percent, ..Settings::DEFAULT })
-        };
-        return Ok(args.cost_exponent.map(weighted).map(Arc::new));
+        return Ok(args.cost_exponent.map(Model::start_weighted));
     };
     if !args.contenders().contains(&Contender::Policy(PolicyKind::Learned)) {
         return Err(ReplayError::NobodyLearns.into());

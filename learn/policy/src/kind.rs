@@ -24,6 +24,10 @@ use crate::two_queues::{self, TwoQueues};
 use crate::volatile::{KEPT, Volatile};
 use crate::wtinylfu::{self, Wtinylfu};
 
+/// A `volatile-` policy evicts like its counterpart for all keys while those without an expiry time take at most one part in this
+/// many of the budget.
+const MAX_KEPT_PARTS: u64 = 20;
+
 /// An eviction policy. Names are written in lower case, such as `s3fifo` or `volatile-ttl`. Parsing ignores case, and
 /// accepts underscores and Redis's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -167,6 +171,19 @@ impl PolicyKind {
     /// Returns true if the policy chooses among all entries by their accesses.
     pub fn ranks_all_entries(self) -> bool {
         self == PolicyKind::AllkeysLfu || PolicyKind::ALL.contains(&self)
+    }
+
+    /// Returns a policy that ignores expiry times, and evicts about as this one does at this usage. A simulated cache needs one,
+    /// because it does not learn every key's expiry time.
+    pub fn simulated_as(self, usage: &Usage) -> Option<PolicyKind> {
+        let do_most_expire = usage.used[KEPT] <= usage.budget / MAX_KEPT_PARTS;
+        match self {
+            PolicyKind::VolatileLru => do_most_expire.then_some(PolicyKind::Lru),
+            PolicyKind::VolatileLfu => do_most_expire.then_some(PolicyKind::AllkeysLfu),
+            PolicyKind::VolatileRandom => do_most_expire.then_some(PolicyKind::Random),
+            PolicyKind::VolatileTtl | PolicyKind::Noeviction => None,
+            other => Some(other),
+        }
     }
 
     /// Returns true for `allkeys-lfu` and `volatile-lfu`.

@@ -107,7 +107,7 @@ pub(super) struct NodeReading {
     pub(super) is_in_fallback: bool,
     /// The policy that evicts now. Only reported if the tenant's policy is `learned`.
     pub(super) active_policy: Option<String>,
-    /// What `learned` would save. Only reported under `allkeys-lru` and `allkeys-lfu`.
+    /// What `learned` would save. Only reported under Redis's policies.
     pub(super) estimate: Option<Estimate>,
 }
 

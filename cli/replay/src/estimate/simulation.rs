@@ -4,7 +4,6 @@
 //! the caches up, and the second half is scored. A size for which that is too little gets no estimate.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use predis_model::baselines::RedisCache;
@@ -16,9 +15,6 @@ use serde::Serialize;
 
 use super::sample::{Record, Sample};
 use crate::cache::Cache;
-
-/// The cost exponent of `learned` where miss costs differ. It minimizes origin time.
-const COST_EXPONENT_PERCENT: u8 = 100;
 
 /// The minimum number of sampled reads that are scored.
 const MIN_SCORED_READS: usize = 1_000;
@@ -169,8 +165,7 @@ impl Simulation<'_> {
         let mut cache = Cache::new(PolicyKind::Learned, Cost::Memory, self.sampled(memory_bytes), partitions)
             .in_real_time();
         if self.sample.do_costs_differ() {
-            let settings = Settings { cost_exponent_percent: COST_EXPONENT_PERCENT, ..Settings::DEFAULT };
-            cache.reset_to_model(Arc::new(Model::start().with_settings(settings)), false);
+            cache.reset_to_model(Model::start_weighted(Settings::PROPORTIONAL_COST_PERCENT), false);
         }
         self.replay(&mut cache, self.warm_up);
         let predis = self.replay(&mut cache, self.scored);

@@ -3,8 +3,6 @@
 //! A shadow cache with `learned` is compared with that of the tenant's policy, so the errors of sampling affect both alike. If miss
 //! costs differ, it weighs keys by them, as the model that a trainer promotes would. It has no influence on eviction.
 
-use std::sync::Arc;
-
 use predis_policy::{Model, PolicyKind, Settings};
 
 use crate::comparison::{Comparison, Objective, Reads, Verdict};
@@ -110,12 +108,11 @@ pub(super) struct Estimator {
 impl Estimator {
     /// Returns an estimator if `policy` is one of Redis's that shadow caches simulate.
     pub(super) fn beside(policy: PolicyKind, budget: u64) -> Option<Estimator> {
-        if !matches!(policy, PolicyKind::Lru | PolicyKind::AllkeysLfu) {
+        if !matches!(policy, PolicyKind::Lru | PolicyKind::AllkeysLfu | PolicyKind::Random) {
             return None;
         }
         let cache = Miniature::new(PolicyKind::Learned, budget);
-        let settings = Settings { cost_exponent_percent: 100, ..Settings::DEFAULT };
-        cache.pool().reset_to_model(Arc::new(Model::start().with_settings(settings)), false);
+        cache.pool().reset_to_model(Model::start_weighted(Settings::PROPORTIONAL_COST_PERCENT), false);
         cache.pool().ignore_costs(true);
         Some(Estimator {
             cache,

@@ -48,6 +48,9 @@ impl Settings {
     /// The valid values of [`Settings::cost_exponent_percent`].
     pub const COST_EXPONENT_PERCENTS: RangeInclusive<u8> = 0..=200;
 
+    /// The exponent that weighs keys in proportion to their costs, and so minimizes origin time.
+    pub const PROPORTIONAL_COST_PERCENT: u8 = 100;
+
     /// Returns true if all values are within their ranges.
     pub fn is_valid(self) -> bool {
         Settings::WEIGHTS.contains(&self.weight)

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::model::Model;
+use super::model::{Model, Settings};
 
 static START: LazyLock<Arc<Model>> = LazyLock::new(|| {
     Arc::new(Model::from_bytes(include_bytes!("start.bin")).expect("the file is a model: a test makes it"))
@@ -14,6 +14,11 @@ impl Model {
     /// Returns the model that a cache starts with unless it is given another.
     pub fn start() -> Arc<Model> {
         START.clone()
+    }
+
+    /// Returns the same model with a cost exponent.
+    pub fn start_weighted(cost_exponent_percent: u8) -> Arc<Model> {
+        Arc::new(START.with_settings(Settings { cost_exponent_percent, ..Settings::DEFAULT }))
     }
 }
 

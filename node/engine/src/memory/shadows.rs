@@ -288,31 +288,27 @@ impl Memory {
     }
 }
 
-/// Gives shadow caches to the tenants that have a budget and a policy that may evict any key, and removes the caches of all
+/// Gives shadow caches to the tenants that have a budget and a policy that can be simulated, and removes the caches of all
 /// other tenants. If too many tenants qualify, those that use at least 90 % of their budget take priority.
 fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &TenantTable) {
     let eligible = |id: TenantId| {
-        table
-            .tenants
-            .get(&id)
-            .filter(|tenant| tenant.primary_pool.budget() != u64::MAX && tenant.policy.ranks_all_entries())
+        let tenant = table.tenants.get(&id).filter(|tenant| tenant.primary_pool.budget() != u64::MAX)?;
+        Some((tenant.policy.simulated_as(&tenant.primary_pool.usage())?, &tenant.primary_pool))
     };
-    let has_free_memory = |id: &TenantId| {
-        let pool = eligible(*id).map(|tenant| &tenant.primary_pool);
-        pool.is_some_and(|pool| pool.used() < pool.budget() / 10 * 9)
-    };
+    let has_free_memory =
+        |id: &TenantId| eligible(*id).is_some_and(|(_, pool)| pool.used() < pool.budget() / 10 * 9);
     shadows.retain(|id, existing| {
-        let Some(tenant) = eligible(*id) else { return false };
-        if tenant.policy != existing.caches.policy() {
+        let Some((policy, pool)) = eligible(*id) else { return false };
+        if policy != existing.caches.policy() {
             // The baselines' hits are exported as counters, so they outlive a change of policy.
-            let mut caches = Shadows::new(tenant.policy, &tenant.primary_pool);
+            let mut caches = Shadows::new(policy, pool);
             caches.continue_baselines_from(existing.caches.baselines().hits);
             *existing = TenantShadows { caches, models: Arc::default() };
         }
         true
     });
     for id in table.ids() {
-        let Some(tenant) = eligible(id).filter(|_| !shadows.contains_key(&id)) else { continue };
+        let Some((policy, pool)) = eligible(id).filter(|_| !shadows.contains_key(&id)) else { continue };
         if shadows.len() == MAX_SHADOWED_TENANTS
             && !has_free_memory(&id)
             && let Some(displaced) = shadows.keys().copied().find(has_free_memory)
@@ -320,7 +316,7 @@ fn assign_shadows(shadows: &mut BTreeMap<TenantId, TenantShadows>, table: &Tenan
             shadows.remove(&displaced);
         }
         if shadows.len() < MAX_SHADOWED_TENANTS {
-            let caches = Shadows::new(tenant.policy, &tenant.primary_pool);
+            let caches = Shadows::new(policy, pool);
             shadows.insert(id, TenantShadows { caches, models: Arc::default() });
         }
     }

@@ -348,7 +348,7 @@ catalog! {
              is 0.25 (or less) to 8 (or more). Absent until enough reads have been sampled.";
         LEARNED_ESTIMATE_READS =
             Gauge("predis_learned_estimate_reads", "reads", ["tenant", "verdict"])
-            "Under allkeys-lru and allkeys-lfu, the sampled reads behind the verdict on the learned policy: \
+            "Under Redis's eviction policies, the sampled reads behind the verdict on the learned policy: \
              gain, no_gain or loss. It is 0 while the verdict is collecting or unclear.";
         LEARNED_ESTIMATE_RATIO = Gauge("predis_learned_estimate_ratio", "ratio", ["tenant", "figure"])
             "What the learned policy would have gained on those reads: the difference in hit_ratio, and \
