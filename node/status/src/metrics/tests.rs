@@ -39,6 +39,9 @@ fn names_and_help_texts_follow_the_conventions() {
 #[test]
 fn the_dashboard_and_the_alerts_use_only_metrics_of_the_catalog() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/monitoring");
+    // The trainer and the console have recorders of their own, which `tests/ops/test_own_metrics.py` compares with the reference.
+    let reference = std::fs::read_to_string(folder.join("../../docs/reference/metrics.md")).unwrap();
+    let (_, of_services) = reference.split_once("## The trainer and the console").unwrap();
     for file in ["dashboard.json", "alerts.yml"] {
         let text = std::fs::read_to_string(folder.join(file)).unwrap();
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -51,7 +54,10 @@ fn the_dashboard_and_the_alerts_use_only_metrics_of_the_catalog() {
                 }
                 Kind::Counter | Kind::Gauge => name == metric.name,
             };
-            assert!(metrics().any(has_name), "{file} uses {name}");
+            assert!(
+                metrics().any(has_name) || of_services.contains(&format!("`{name}`")),
+                "{file} uses {name}"
+            );
         }
     }
 }
