@@ -111,6 +111,9 @@ pub(crate) struct Learning {
     first_tick: OnceLock<u64>,
     /// The time of the next table update.
     due: AtomicU64,
+    /// The time of the last table update, and the number of entries then.
+    updated_at: AtomicU64,
+    updated_entries: AtomicU64,
     /// The time of the last workload shift, or 0 if there is none.
     shifted_at: AtomicU64,
     /// The number of workload shifts that have been detected.
@@ -137,6 +140,8 @@ impl Default for Learning {
             clock: AtomicU64::new(0),
             first_tick: OnceLock::new(),
             due: AtomicU64::new(learner::FIRST_UPDATE),
+            updated_at: AtomicU64::new(0),
+            updated_entries: AtomicU64::new(0),
             shifted_at: AtomicU64::new(0),
             shifts: AtomicU64::new(0),
             arms: Default::default(),
@@ -262,21 +267,26 @@ impl Learning {
         self.arms_in_use().for_each(|arm| arm.learner().set_end_hash(end_hash));
     }
 
-    /// Returns true if the tables are due for an update.
-    pub(crate) fn is_due(&self) -> bool {
-        self.now() >= self.due.load(Relaxed)
+    /// Returns true if the tables of a cache of `entries` are due for an update.
+    pub(crate) fn is_due(&self, entries: u64) -> bool {
+        // A table suits one size of the cache, and a failover or a restart adds entries without any request.
+        let requests = self.now().saturating_sub(self.updated_at.load(Relaxed));
+        let has_jumped = entries / 2 > self.updated_entries.load(Relaxed) + requests + CLOCK_STEP;
+        has_jumped || self.now() >= self.due.load(Relaxed)
     }
 
     /// Counts the sampled accesses of a cache of `entries`, and updates the tables if that is due.
     pub(crate) fn learn(&self, seen: &[SampledAccess], entries: u64, is_full: bool) {
         let now = self.now();
-        let is_due = self.is_due();
+        let is_due = self.is_due(entries);
         for (number, arm) in self.arms_in_use().enumerate() {
             let mut learner = arm.learner();
             let change = seen.iter().filter_map(|seen| learner.note(seen, now, entries, is_full)).last();
             if is_due || change.is_some() {
                 let pause = learner.learn(&arm.density, now, entries, is_full);
                 self.due.store(now + pause, Relaxed);
+                self.updated_at.store(now, Relaxed);
+                self.updated_entries.store(entries, Relaxed);
             }
             // Both arms see the same accesses, so they detect the same shifts.
             if number == CONTROL {

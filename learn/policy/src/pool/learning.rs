@@ -94,7 +94,7 @@ impl Pool {
 
     /// Like [`Pool::learn`], but also passes the consumed accesses to `show`, in order.
     pub fn learn_with(&self, show: impl FnOnce(&[SampledAccess])) {
-        let is_due = self.learner().is_some_and(Learning::is_due);
+        let is_due = self.learner().is_some_and(|learning| learning.is_due(self.items()));
         if !is_due && !self.sample.has_batch() {
             return;
         }

@@ -1,6 +1,6 @@
 //! Access histories carry the eviction order over a restart and a change of policy.
 
-use predis_policy::{AccessProfile, MissCost, PolicyKind};
+use predis_policy::{AccessProfile, MissCost, Model, PolicyKind};
 
 use crate::driver::Cache;
 
@@ -51,4 +51,22 @@ fn hot_keys_outlast_cold_ones_after_a_restart_or_a_change_of_policy() {
         let kept = cache.keys().into_iter().filter(|key| *key < KEYS && is_hot(*key)).count();
         assert!(kept >= 395, "from {before} to {after}: {kept} of 400");
     }
+}
+
+#[test]
+fn a_model_that_was_set_before_the_keys_arrived_evicts_like_one_that_was_set_afterwards() {
+    let victims = |is_set_first: bool| {
+        let mut old = Cache::new(PolicyKind::Learned, 1, KEYS);
+        for tick in 0..3 * KEYS {
+            old.request(if tick < KEYS { tick * 10 % 1_000 } else { tick }, 1, tick);
+        }
+        let mut new = Cache::new(PolicyKind::Learned, 1, KEYS);
+        new.pool.reset_to_model(Model::start(), false);
+        old.histories(SECOND).into_iter().for_each(|(key, history)| new.load(key, history, 0));
+        if !is_set_first {
+            new.pool.reset_to_model(Model::start(), false);
+        }
+        (0..KEYS / 4).flat_map(|tick| new.request(10 * KEYS + tick, 1, tick).1).collect::<Vec<_>>()
+    };
+    assert!(victims(true) == victims(false));
 }
