@@ -436,7 +436,12 @@ pub(crate) const CRATES: &[Crate] = &[
         is_pure: false,
         may_use: &["predis-model", "predis-policy", "predis-types"],
     },
-    Crate { package: "predis-trace", folder: "cli/trace", is_pure: false, may_use: &["predis-model", "predis-policy", "predis-resp", "predis-shard"] },
+    Crate {
+        package: "predis-trace",
+        folder: "cli/trace",
+        is_pure: false,
+        may_use: &["predis-model", "predis-policy", "predis-resp", "predis-shard"],
+    },
     Crate {
         package: "predis-replay",
         folder: "cli/replay",
