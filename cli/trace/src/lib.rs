@@ -136,6 +136,11 @@ pub fn key_hash(key: &[u8]) -> u64 {
     hasher.finish()
 }
 
+/// Narrows a size or a time, so that many of them fit into little memory.
+pub fn saturating_u32(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
 /// The bytes of a file.
 pub type Reader = Box<dyn Read + Send>;
 

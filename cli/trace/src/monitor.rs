@@ -28,6 +28,12 @@ const KEPT_BYTES: usize = 16 << 10;
 /// The format is recognized by one of this many first lines, so that an error above them is reported as such.
 const DETECTION_LINES: usize = 4;
 
+/// A command may be this much older than an earlier one, because a server's clock can be corrected.
+const MAX_STEP_BACK_US: u64 = 10_000_000;
+
+/// The beginnings of the replies with which a server rejects MONITOR.
+const REJECTIONS: [&[u8]; 3] = [b"NOAUTH ", b"NOPERM ", b"ERR unknown command"];
+
 /// What ends the part of a line before its command.
 const HEAD_END: &[u8] = b"] \"";
 
@@ -64,15 +70,19 @@ fn has_no_command(line: &[u8]) -> bool {
     matches!(without_marks(line).trim_ascii_end(), b"" | b"OK")
 }
 
+fn is_rejection(line: &[u8]) -> bool {
+    REJECTIONS.iter().any(|rejection| line.starts_with(rejection))
+}
+
 /// Returns true if a text with this beginning is MONITOR's output.
 pub(super) fn is_likely(beginning: &[u8]) -> bool {
     let lines = beginning.split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !has_no_command(line));
-    let has_head = |line: &[u8]| {
+    let is_typical = |line: &[u8]| {
         let end = memchr::memmem::find(line, HEAD_END);
-        end.is_some_and(|end| Head::parse(&line[..end + HEAD_END.len()]).is_some())
+        end.is_some_and(|end| Head::parse(&line[..end + HEAD_END.len()]).is_some()) || is_rejection(line)
     };
     let mut lines = lines.take(DETECTION_LINES).peekable();
-    if lines.peek().is_none() { !beginning.trim_ascii().is_empty() } else { lines.any(has_head) }
+    if lines.peek().is_none() { !beginning.trim_ascii().is_empty() } else { lines.any(is_typical) }
 }
 
 /// One argument of a command.
@@ -137,6 +147,8 @@ impl Monitor {
                 Ok(0) => break,
                 Ok(count) => self.unread = 0..count,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // The compressor was interrupted with the recording.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => break,
                 Err(error) => return Err(error),
             }
         }
@@ -178,6 +190,9 @@ impl Monitor {
                     self.line += 1;
                 }
                 Some(byte) if byte != b'\n' && self.head.len() < MAX_HEAD_BYTES => self.head.push(byte),
+                _ if is_rejection(&self.head) => {
+                    return Err(self.bad_line("shows that the server has rejected MONITOR: record again"));
+                }
                 _ => return Err(self.bad_line(HEAD_RULE)),
             }
         }
@@ -254,6 +269,9 @@ impl Monitor {
     fn add_command(&mut self, commands: &mut Commands) -> Result<(), Fault> {
         let Head { at_us, database, client } =
             Head::parse(&self.head).ok_or_else(|| self.bad_line(HEAD_RULE))?;
+        if at_us.saturating_add(MAX_STEP_BACK_US) < commands.now_us() {
+            return Err(self.bad_line("goes back in time: give the recordings of one server, oldest first"));
+        }
         // A script's commands follow the one that runs it.
         if client != b"lua" || self.client.is_none() {
             self.client = Some(ClientId::new(key_hash(client)));

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use flate2::bufread::MultiGzDecoder;
 use predis_model::access_log;
 
+use super::monitor;
 use super::utf16::Utf16;
 
 /// How much is read before it is decided what the rest is.
@@ -39,7 +40,12 @@ impl Input {
     /// Reads the beginning.
     pub(super) fn new(mut bytes: impl Read + Send + 'static) -> io::Result<Input> {
         let mut beginning = Vec::new();
-        bytes.by_ref().take(BEGINNING_BYTES as u64).read_to_end(&mut beginning)?;
+        if let Err(error) = bytes.by_ref().take(BEGINNING_BYTES as u64).read_to_end(&mut beginning) {
+            // Only MONITOR's output has no natural end, so only that may be torn.
+            if error.kind() != io::ErrorKind::UnexpectedEof || !monitor::is_likely(&beginning) {
+                return Err(error);
+            }
+        }
         let all = Cursor::new(beginning.clone()).chain(bytes);
         Ok(Input { beginning, bytes: Box::new(BufReader::with_capacity(READ_BYTES, all)) })
     }

@@ -37,12 +37,15 @@ pub(super) enum Role {
     None,
     /// The read that begins the rebuild.
     Miss,
-    /// A read right before it. Together they stand for one read, because a cache that had the key would have got only one.
+    /// A read right before it, or the writer's read after SET NX. Together they stand for one read, because a cache that had the
+    /// key would have got only one.
     Repeated,
     /// Another client's read during the rebuild.
     Wait,
     /// The write that ends the rebuild, this many microseconds after the miss.
     Fill(u32),
+    /// One of the writes right after that, with which its client adds the rest of a collection.
+    Addition,
 }
 
 /// An access whose role is known.
@@ -69,6 +72,15 @@ struct Held {
 struct Activity {
     accesses: u32,
     last_number: Option<u64>,
+    /// Its last access, if that has written the result of a rebuild.
+    fill: Option<Fill>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Fill {
+    hash: u64,
+    kind: WriteKind,
+    at_us: u64,
 }
 
 /// Assigns each access its role.
@@ -83,7 +95,7 @@ pub(super) struct Matcher {
     /// It is allocated when the first client is seen.
     clients: Vec<Activity>,
     /// The latest time so far. The commands of several nodes are not quite in order.
-    now_us: u64,
+    pub(super) now_us: u64,
 }
 
 impl Matcher {
@@ -94,7 +106,9 @@ impl Matcher {
         let number = self.first_number + self.held.len() as u64;
         let hash = key_hash(&access.key);
         let client_accesses = access.client.map_or(0, |client| self.note_activity(client, &access, number));
+        let sequel = self.sequel_of_fill(&access, hash);
         let previous_read = match access.action {
+            _ if sequel.is_some() => None,
             Action::Read(Outcome::Miss | Outcome::Unknown) => self.last_reads.insert(hash, number),
             Action::Expire(_) => None,
             _ => self.last_reads.remove(&hash),
@@ -104,17 +118,38 @@ impl Matcher {
             (Action::Write { kind, .. }, Some(last_read)) if kind != WriteKind::Count => {
                 self.match_write(access.client, client_accesses, last_read).unwrap_or(Role::None)
             }
-            _ => Role::None,
+            _ => sequel.unwrap_or(Role::None),
         };
+        if let (Role::Fill(_) | Role::Addition, Action::Write { kind, .. }) = (role, access.action)
+            && let Some(client) = access.client
+        {
+            self.activity_of(client).fill = Some(Fill { hash, kind, at_us: access.at_us });
+        }
         self.held_key_bytes += access.key.len();
         let matched = Matched { access, hash, role, is_followed_by_read: false };
         self.held.push_back(Held { matched, previous_read, client_accesses });
     }
 
+    fn activity_of(&mut self, client: ClientId) -> &mut Activity {
+        self.clients.resize(CLIENT_CELLS, Activity::default());
+        &mut self.clients[client.get() as usize % CLIENT_CELLS]
+    }
+
+    /// Returns the role of an access that belongs to the rebuild whose result its client has just written.
+    fn sequel_of_fill(&mut self, access: &Access, hash: u64) -> Option<Role> {
+        let fill = self.activity_of(access.client?).fill.take();
+        let fill = fill.filter(|fill| fill.hash == hash && access.at_us - fill.at_us <= RECHECK_US)?;
+        match (fill.kind, access.action) {
+            // Another client may have been faster, so Django's `get_or_set` reads what has been stored.
+            (WriteKind::IfAbsent, Action::Read(_)) => Some(Role::Repeated),
+            (WriteKind::Update, Action::Write { kind: WriteKind::Update, .. }) => Some(Role::Addition),
+            _ => None,
+        }
+    }
+
     /// Records a client's access, and returns how many it has made.
     fn note_activity(&mut self, client: ClientId, access: &Access, number: u64) -> u32 {
-        self.clients.resize(CLIENT_CELLS, Activity::default());
-        let activity = &mut self.clients[client.get() as usize % CLIENT_CELLS];
+        let activity = self.activity_of(client);
         activity.accesses = activity.accesses.wrapping_add(1);
         let (accesses, last_number) = (activity.accesses, activity.last_number.replace(number));
         if let Some(index) = last_number.and_then(|number| self.index_of(number)) {

@@ -58,6 +58,11 @@ impl Commands {
         self.matcher.add(access);
     }
 
+    /// Returns the time of the latest access.
+    pub(super) fn now_us(&self) -> u64 {
+        self.matcher.now_us
+    }
+
     /// Returns the next request, unless that depends on accesses that have yet to be added. At the end of the trace, none does.
     pub(super) fn take(&mut self, is_at_end: bool) -> Option<Request> {
         let mut matched = std::iter::from_fn(|| self.matcher.take(is_at_end));

@@ -9,7 +9,7 @@ use super::actions::Expiry;
 use super::keys::{KeyState, Keys, Presence};
 use super::matching::{Matched, Role};
 use super::{Action, Outcome};
-use crate::{Operation, Request};
+use crate::{Operation, Request, saturating_u32};
 
 /// A lock holds only its owner's token. A larger value that is stored with SET NX is data.
 const MAX_LOCK_BYTES: u32 = 64;
@@ -32,10 +32,6 @@ enum Meaning {
     /// It is the write that completes a read.
     Rebuild,
     Plain(Operation),
-}
-
-fn saturating_u32(number: u64) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }
 
 impl KeyState {
@@ -183,9 +179,12 @@ impl Converter {
             state.cost = self.keys.note_creation(&access.key, state.cost);
             state.set_expiry(Expiry::Never, 0);
         }
-        // An update may overwrite as much as it adds, so the sizes are not summed.
-        let is_update = !is_creation && matches!(kind, WriteKind::Update | WriteKind::Count);
-        state.size_bytes = if is_update { state.size_bytes.max(size_bytes) } else { size_bytes };
+        state.size_bytes = match kind {
+            _ if *role == Role::Addition => state.size_bytes.saturating_add(size_bytes),
+            // Any other update may overwrite as much as it adds.
+            WriteKind::Update | WriteKind::Count if !is_creation => state.size_bytes.max(size_bytes),
+            _ => size_bytes,
+        };
         state.is_own = true;
         state.presence =
             if kind == WriteKind::IfAbsent && !is_awaited { Presence::Locked } else { Presence::Present };

@@ -1,5 +1,9 @@
 //! Tests from MONITOR's lines to requests.
 
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use proptest::prelude::*;
 
 use crate::tests::all;
@@ -116,6 +120,24 @@ fn a_rebuild_behind_a_lock_is_one_read() {
 }
 
 #[test]
+fn the_writer_may_read_back_what_it_has_added() {
+    let found = describe(&["0 0 a GET k", "32.8 0 a SET k #900 NX", "33 0 a GET k", "34 0 a GET k"]);
+    assert_eq!(found, ["Read 0:k 902 32ms", "Read 0:k 902 32ms"]);
+}
+
+#[test]
+fn a_collection_that_is_rebuilt_in_several_commands_has_the_size_of_all() {
+    let found = describe(&[
+        "0 0 a HGETALL k",
+        "32.8 0 a HSET k x #99",
+        "33 0 a HSET k y #99",
+        "34 0 a HSET k z #99",
+        "5000 0 a HSET k z #99",
+    ]);
+    assert_eq!(found, ["Read 0:k 100 32ms", "Write 0:k 200", "Write 0:k 300", "Write 0:k 300"]);
+}
+
+#[test]
 fn a_page_behind_an_index_key_costs_one_rebuild_whichever_is_missed() {
     let rebuild = |page: usize, is_index_missed: bool| {
         let at_ms = 100 * page;
@@ -186,6 +208,21 @@ fn a_torn_end_loses_only_its_line() {
 }
 
 #[test]
+fn a_compressed_recording_may_be_torn_too() {
+    for count in [20, 20_000] {
+        let text =
+            output(&(0..count).map(|number| format!("{number} 0 a GET k{number}")).collect::<Vec<_>>());
+        let mut by_zstd = zstd::Encoder::new(Vec::new(), 1).unwrap();
+        by_zstd.write_all(text.as_bytes()).and_then(|()| by_zstd.flush()).unwrap();
+        let mut by_gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        by_gzip.write_all(text.as_bytes()).and_then(|()| by_gzip.flush()).unwrap();
+        for unfinished in [by_zstd.get_ref(), by_gzip.get_ref()] {
+            assert_eq!(all(unfinished).map(|requests| requests.len()), Ok(count));
+        }
+    }
+}
+
+#[test]
 fn anything_else_is_an_error_with_its_line() {
     let good = "1.5 [0 a] \"GET\" \"k\"\r\n";
     for (wrong, expected) in [
@@ -207,6 +244,12 @@ fn anything_else_is_an_error_with_its_line() {
         all(format!("Warning: a password\n{good}").as_bytes()).unwrap_err().starts_with("-:1: line 'Warning")
     );
     assert!(all(format!("{good}Error: closed").as_bytes()).unwrap_err().starts_with("-:2: line 'Error"));
+    assert!(all(b"NOAUTH Authentication required.\n\n").unwrap_err().contains("has rejected MONITOR"));
+    let reversed = output(&["60000 0 a GET k", "59000 0 a GET k", "0 0 a GET k"]);
+    assert!(
+        all(reversed.as_bytes())
+            .is_err_and(|error| error.starts_with("-:4:") && error.contains("back in time"))
+    );
     assert!(all(b"OK\n").unwrap_err().contains("is empty"));
 }
 
@@ -218,15 +261,16 @@ proptest! {
 
     #[test]
     fn any_command_with_any_arguments_is_read(
-        commands in prop::collection::vec(
+        mut commands in prop::collection::vec(
             (0..predis_resp::commands().count(), 0..40_000u32, "( (k|j|0|1|2|-1|EX|PXAT|NX|9223372036854775807)){0,6}"),
             0..20,
         ),
     ) {
+        commands.sort_by_key(|(_, at_ms, _)| u64::from(*at_ms) * 1_000 / super::MAX_STEP_BACK_US);
         let line = |(command, at_ms, args): &(usize, u32, String)| {
             format!("{at_ms} 0 a {}{args}", predis_resp::commands().nth(*command).unwrap().name)
         };
-        let lines: Vec<String> = commands.iter().map(line).chain(["0 0 a DEL k".to_owned()]).collect();
+        let lines: Vec<String> = commands.iter().map(line).chain(["40000 0 a DEL k".to_owned()]).collect();
         prop_assert!(requests(&lines).is_sorted_by_key(|request| request.time_ms));
     }
 }
