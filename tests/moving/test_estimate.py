@@ -4,6 +4,7 @@ import gzip
 import json
 import random
 import signal
+import socket
 import subprocess
 import xml.etree.ElementTree as ET
 
@@ -197,3 +198,19 @@ def test_a_predis_or_a_closed_port_gets_a_clear_error(lab, standalone):
     result = run(lab, "estimate", "redis://:hush@127.0.0.1:1")
     assert result.returncode == 2
     assert "hush" not in result.stderr
+
+
+def test_a_wrong_command_line_fails_before_the_recording(lab, peer):
+    server = address(peer.port)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(lab.directory / "s"))
+        for words, expected in [
+            ([lab.directory / "s"], "a Unix socket cannot be watched"),
+            ([server, server], "either one server or files"),
+            ([server, "--plot", lab.directory / "missing/chart.svg"], "there is no directory"),
+        ]:
+            result = run(lab, "estimate", *words)
+            assert result.returncode == 2
+            assert expected in result.stderr
+    result = run(lab, "estimate", server, "--duration", "1s", "--policy", "noeviction", "--max-cpu", "100", "--json")
+    assert json.loads(result.stdout)["policy"] == "allkeys-lru"

@@ -62,9 +62,9 @@ impl TraceArgs {
         }
     }
 
-    /// Returns the path, if there is only one.
-    pub(crate) fn only_path(&self) -> Option<&Path> {
-        self.paths.first().map(PathBuf::as_path).filter(|_| self.paths.len() == 1)
+    /// Returns the paths as they were given.
+    pub(crate) fn paths(&self) -> &[PathBuf] {
+        &self.paths
     }
 
     /// Returns true if the trace can be read only once.

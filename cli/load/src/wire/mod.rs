@@ -54,6 +54,11 @@ pub struct Wire {
 }
 
 impl Dialer {
+    /// Returns true if connections use TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Connects to `addr` (`host:port`), then performs the TLS handshake and `AUTH` if they are configured.
     pub async fn connect(&self, addr: &str) -> Result<Wire, WireError> {
         let addr = addr.to_owned();

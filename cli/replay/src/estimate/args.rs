@@ -1,6 +1,7 @@
 //! Command-line arguments of `predis estimate`.
 
-use std::path::PathBuf;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -13,6 +14,7 @@ use predis_model::baselines::RedisCache;
 use predis_policy::PolicyKind;
 use predis_types::parse_size;
 
+use super::server::simulated_policy;
 use crate::input::TraceArgs;
 
 const EXAMPLES: &str = "\
@@ -82,9 +84,37 @@ pub struct EstimateArgs {
 impl EstimateArgs {
     /// Returns the server's address as `host:port`, or `None` if the source is a file.
     pub(super) fn address(&self) -> Result<Option<String>, Failure> {
-        let text = self.trace.only_path().filter(|path| !path.exists()).and_then(|path| path.to_str());
-        text.map_or(Ok(None), address).map_err(|rule| Failure::usage(anyhow!(rule)))
+        only_server(self.trace.paths()).map_err(|rule| Failure::usage(anyhow!(rule)))
     }
+
+    /// Fails if the chart's directory is missing, which must be known before a long recording.
+    pub(super) fn check_plot(&self) -> Result<(), Failure> {
+        match self.plot.as_deref().and_then(Path::parent) {
+            Some(directory) if !Path::new(".").join(directory).is_dir() => {
+                Err(Failure::usage(anyhow!("--plot: there is no directory {}", directory.display())))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the address of the server among the sources, if there is one.
+fn only_server(sources: &[PathBuf]) -> Result<Option<String>, &'static str> {
+    for source in sources {
+        let found = match (source.metadata(), source.to_str()) {
+            (Ok(metadata), _) if metadata.file_type().is_socket() => {
+                return Err(
+                    "a Unix socket cannot be watched: give HOST:PORT, or save `redis-cli -s SOCKET monitor`",
+                );
+            }
+            (Err(_), Some(text)) => address(text)?,
+            _ => None,
+        };
+        if found.is_some() {
+            return if sources.len() == 1 { Ok(found) } else { Err("give either one server or files") };
+        }
+    }
+    Ok(None)
 }
 
 /// Parses `host:port` or a URL. No error repeats the text, which may contain a password.
@@ -105,7 +135,9 @@ fn address(text: &str) -> Result<Option<String>, &'static str> {
 
 fn redis_policy() -> impl TypedValueParser<Value = PolicyKind> {
     let names = RedisCache::POLICIES.map(|kind| PossibleValue::new(kind.redis_name()).alias(kind.name()));
-    PossibleValuesParser::new(names).try_map(|name| name.parse::<PolicyKind>())
+    let others = ["noeviction", "volatile-ttl"].map(PossibleValue::new);
+    PossibleValuesParser::new(names.into_iter().chain(others))
+        .map(|name| simulated_policy(&name.to_lowercase()))
 }
 
 fn percent(text: &str) -> Result<u8, &'static str> {

@@ -26,7 +26,7 @@ use crate::{plot, progress_bar};
 pub use args::EstimateArgs;
 use report::Report;
 use sample::Sample;
-use server::Server;
+use server::{Server, simulated_policy};
 use simulation::Simulation;
 
 /// The sizes that are simulated, in quarters of the server's memory.
@@ -37,6 +37,7 @@ const SIZES_IN_QUARTERS: [u64; 5] = [1, 2, 4, 8, 16];
 /// # Errors
 /// Fails if the server cannot be watched, the recording cannot be read, or an output cannot be written.
 pub fn estimate(args: &EstimateArgs) -> Result<(), Failure> {
+    args.check_plot()?;
     let report = match args.address()? {
         Some(address) => {
             let runtime = runtime::local_runtime()?;
@@ -84,7 +85,8 @@ async fn from_server(args: &EstimateArgs, address: &str) -> Result<Report, Failu
 
 /// Simulates the server's policy and Predis at each size.
 fn compare(args: &EstimateArgs, source: String, sample: &Sample, server: Option<Server>) -> Report {
-    let policy = args.policy.or(server.as_ref().map(Server::simulated_policy)).unwrap_or(PolicyKind::Lru);
+    let reported_policy = server.as_ref().map(|server| simulated_policy(&server.maxmemory_policy));
+    let policy = args.policy.or(reported_policy).unwrap_or(PolicyKind::Lru);
     let memory_bytes = args.memory.or(server.as_ref().map(Server::memory_bytes));
     let simulation =
         Simulation::new(sample, policy, server.as_ref().map_or(0, |server| server.overhead_bytes));

@@ -267,6 +267,12 @@ impl fmt::Display for Report {
                 "\nSome misses cost more than others, so Predis keeps the keys that save the most time."
             )?;
         }
+        if self.verdict == Verdict::Gain {
+            write!(
+                f,
+                "\nThis compares equal maxmemory. The Predis process needs up to a sixth more than that, plus 80 MiB."
+            )?;
+        }
         let policy = self.server.as_ref().map_or(self.policy, |server| &server.maxmemory_policy);
         if self.verdict == Verdict::Gain && !policy.starts_with("allkeys") {
             write!(f, "\nUnlike {policy}, `learned` may evict keys that have no TTL.")?;

@@ -6,7 +6,7 @@
 use predis_model::SampledCosts;
 use predis_model::baselines::entry_bytes_in_redis;
 use predis_policy::{AccessKind, MissCost, SampledAccess};
-use predis_trace::{Operation, Request, key_hash};
+use predis_trace::{Operation, Request, key_hash, saturating_u32};
 
 /// The maximum number of requests. They take 40 MiB.
 const MAX_RECORDS: usize = 1 << 20;
@@ -57,10 +57,6 @@ impl Default for Sample {
     fn default() -> Sample {
         Sample::with_capacity(MAX_RECORDS)
     }
-}
-
-fn saturating_u32(number: u64) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }
 
 impl Sample {

@@ -119,10 +119,9 @@ impl Server {
     pub(super) fn memory_bytes(&self) -> u64 {
         if self.maxmemory_bytes > 0 { self.maxmemory_bytes } else { self.used_memory_bytes.max(1) }
     }
+}
 
-    /// Returns the server's policy. LRU stands in for one that cannot be simulated, and for one that evicts nothing.
-    pub(super) fn simulated_policy(&self) -> PolicyKind {
-        let policy = self.maxmemory_policy.parse().ok();
-        policy.filter(|policy| RedisCache::POLICIES.contains(policy)).unwrap_or(PolicyKind::Lru)
-    }
+/// Returns the policy with this name. LRU stands in for one that cannot be simulated, and for one that evicts nothing.
+pub(super) fn simulated_policy(name: &str) -> PolicyKind {
+    name.parse().ok().filter(|policy| RedisCache::POLICIES.contains(policy)).unwrap_or(PolicyKind::Lru)
 }

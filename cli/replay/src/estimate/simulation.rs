@@ -3,7 +3,7 @@
 //! The server's cache was warm when the recording began, and a simulated one starts empty. So the first half of the reads only warms
 //! the caches up, and the second half is scored. A size for which that is too little gets no estimate.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use predis_model::baselines::RedisCache;
@@ -103,11 +103,11 @@ impl Simulation<'_> {
     pub(super) fn new(sample: &Sample, policy: PolicyKind, overhead_bytes: u64) -> Simulation<'_> {
         let split = sample.records.partition_point(|record| record.reads_before < sample.reads / 2);
         let (warm_up, scored) = sample.records.split_at(split);
-        let mut seen = HashSet::new();
-        let (mut footprint_bytes, mut first_reads, mut first_hits) = (0, 0, 0);
+        let mut last_sizes = HashMap::new();
+        let (mut first_reads, mut first_hits) = (0, 0);
         for (position, record) in sample.records.iter().enumerate() {
-            if record.operation.stores() && seen.insert(record.hash) {
-                footprint_bytes += record.bytes_in_redis();
+            if record.operation.stores() && last_sizes.insert(record.hash, record.bytes_in_redis()).is_none()
+            {
                 let is_scored_read = position >= split && record.operation.reads();
                 first_reads += u64::from(is_scored_read);
                 first_hits += u64::from(is_scored_read && !record.was_rebuilt);
@@ -119,7 +119,7 @@ impl Simulation<'_> {
             overhead_bytes,
             warm_up,
             scored,
-            footprint_bytes: (footprint_bytes as f64 / sample.share()) as u64,
+            footprint_bytes: (last_sizes.values().sum::<u64>() as f64 / sample.share()) as u64,
             first_reads,
             first_hits,
             has_costs: scored.iter().any(|record| record.cost_us > 0),

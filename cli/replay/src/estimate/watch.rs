@@ -22,6 +22,7 @@ use predis_load::wire::{Dialer, Wire, WireError};
 use predis_net::RespClient;
 use predis_resp::Reply;
 use predis_trace::{Trace, TraceError};
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
 use super::args::EstimateArgs;
@@ -65,6 +66,19 @@ async fn connect(dialer: &Dialer, address: &str) -> anyhow::Result<Wire> {
     Ok(timeout(TIMEOUT, dialer.connect(address))
         .await
         .with_context(|| format!("timed out connecting to {address}"))??)
+}
+
+/// Adds a hint to the errors that show when only one side uses TLS.
+fn suspect_tls(error: anyhow::Error, dialer: &Dialer) -> anyhow::Error {
+    let is_cut_off = matches!(
+        error.downcast_ref(),
+        Some(WireError::Broken { .. } | WireError::Closed { .. } | WireError::Protocol { .. })
+    );
+    match dialer.uses_tls() {
+        false if is_cut_off => anyhow!("{error:#}; if the port uses TLS, give --tls-ca"),
+        true if error.is::<Elapsed>() => anyhow!("{error}; if the port does not use TLS, leave out --tls-ca"),
+        _ => error,
+    }
 }
 
 /// Sends a command without arguments, and fails on an error reply.
@@ -214,8 +228,11 @@ struct Recording {
 impl Recording {
     /// Measures the server's usual load, and sends MONITOR unless that is too high already.
     async fn begin(args: &EstimateArgs, dialer: &Dialer, address: &str) -> anyhow::Result<Recording> {
-        let mut wire = connect(dialer, address).await?;
-        let earlier = info(&mut wire).await?;
+        let first_contact = async {
+            let mut wire = connect(dialer, address).await?;
+            info(&mut wire).await.map(|info| (wire, info))
+        };
+        let (mut wire, earlier) = first_contact.await.map_err(|error| suspect_tls(error, dialer))?;
         if earlier.text("predis_version").is_some() {
             bail!("{address} is a Predis already: its INFO and its console say what `learned` saves");
         }
