@@ -252,8 +252,15 @@ function headline(report) {
  * @param {Report} report
  * @returns {Content}
  */
-function notices({ is_example: isExample, measured_s: measuredS, baseline_measured_s: baselineS }) {
+function notices({ is_example: isExample, measured_s: measuredS, baseline_measured_s: baselineS, lru_memory: memory }) {
   return [
+    memory.state === "measured" &&
+      memory.multiple < 1 &&
+      notice(
+        "info",
+        `The simulated Redis gets all ${format(memory.predis_bytes, "bytes")} of the Predis processes, which is more than their ` +
+          "memory limit for keys. With a small limit, it therefore holds more keys than Predis.",
+      ),
     isExample && notice("warn", h("strong", null, "Example prices: "), fieldLink("origin_million", "enter your own"), ". The rates are measured."),
     measuredS === null && notice("info", "Nothing has been measured in this time yet. The first figures appear after two polls."),
     measuredS !== null &&
