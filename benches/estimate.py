@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from frameworks import COMMANDS, write_requests
+from frameworks import COMMANDS, argument_parser, write_requests
 from miss_costs import read_keys
 from shop import start_redis
 
@@ -64,16 +64,9 @@ def run(args: argparse.Namespace, framework: str, lab: Any) -> str:
 
 def main() -> None:
     """Prints the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("predis", type=Path)
-    parser.add_argument("redis_server", type=Path)
-    parser.add_argument("trace", type=Path)
-    parser.add_argument("--frameworks", nargs="+", choices=COMMANDS, default=list(COMMANDS))
-    parser.add_argument("--memory", default="256mb")
+    parser = argument_parser(__doc__, duration_s=1200)
     parser.add_argument("--policy", default="allkeys-lru", help="Redis's policy")
-    parser.add_argument("--rate", type=int, default=300, help="requests per second")
-    parser.add_argument("--duration", type=int, default=720, metavar="SECONDS")
-    parser.add_argument("--warm-up", type=int, default=120, metavar="SECONDS", help="the time before the recording")
+    parser.add_argument("--warm-up", type=int, default=600, metavar="SECONDS", help="the time before the recording")
     args = parser.parse_args()
     print("| Framework | Redis's hits, estimated / real | Predis's hits | Change in origin time | Redis's CPU, before / during |")
     print("|---|---:|---:|---:|---:|")

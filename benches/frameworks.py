@@ -102,18 +102,24 @@ def run(args: argparse.Namespace, framework: str, keys: list[str], lab: Any) -> 
     print((lab.directory / "trainer.log").read_text(), file=sys.stderr)
 
 
-def main() -> None:
-    """Prints the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
+def argument_parser(description: str, duration_s: int) -> argparse.ArgumentParser:
+    """Returns a parser for the programs, the trace and the load."""
+    parser = argparse.ArgumentParser(description=description)
     parser.add_argument("predis", type=Path)
     parser.add_argument("redis_server", type=Path)
     parser.add_argument("trace", type=Path)
     parser.add_argument("--frameworks", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     parser.add_argument("--memory", default="256mb")
+    parser.add_argument("--rate", type=int, default=300, help="requests per second")
+    parser.add_argument("--duration", type=int, default=duration_s, metavar="SECONDS")
+    return parser
+
+
+def main() -> None:
+    """Prints the table."""
+    parser = argument_parser(__doc__, duration_s=900)
     parser.add_argument("--equal-budget", action="store_true", help="give Redis the same maxmemory instead")
     parser.add_argument("--busy", type=int, default=0, metavar="N", help="run N processes that compete for the CPUs")
-    parser.add_argument("--rate", type=int, default=300, help="requests per second")
-    parser.add_argument("--duration", type=int, default=900, metavar="SECONDS")
     args = parser.parse_args()
     keys = read_keys(args.trace)[: args.rate * args.duration]
     print("| Framework | Cache | Resident, MiB | Response, ms | Origin, ms | Savings | After promotion | Sessions, locks lost |")
