@@ -111,7 +111,7 @@ fn said(common: &IssueArgs, purpose: &Purpose, outputs: &Outputs) -> String {
                 "{made}{}\nStart a new node with it:\n\
                  \n  predis server --join HOST:7379 --tls-ca {ca} --tls-certificate {certificate} --tls-key \
                  {key}\n\
-                 \nA running node that uses these files loads the renewed certificate on SIGHUP.",
+                 \nA running node that uses these files loads the renewed certificate by itself.",
                 if hosts.is_empty() { unreachable } else { "" },
             )
         }

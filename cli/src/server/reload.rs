@@ -1,4 +1,4 @@
-//! Reloads the configuration file, the environment and the certificates on SIGHUP.
+//! Reloads the configuration file, the environment and the certificates on SIGHUP. Changed certificates are also loaded without it.
 //!
 //! A reload is all or nothing: if any setting is invalid, or one that needs a restart has changed, nothing is applied.
 //! Only settings that differ from the previous load are applied, so values set with `CONFIG SET` in the meantime are

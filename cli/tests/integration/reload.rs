@@ -133,7 +133,6 @@ fn certificates_are_read_again_and_bad_ones_keep_everything_as_it_was() {
     let first = shown(&server.addr, &certs);
 
     make(&["certs", "issue", "member", "--name", "node", "--authority-dir", dir, "--out", dir, "--force"]);
-    assert_eq!(shown(&server.addr, &certs), first, "nobody has told the server");
     server.signal("-HUP");
     assert_eq!(server.wait_for(REREAD)["fields"]["count"], 0);
     let second = shown(&server.addr, &certs);

@@ -8,7 +8,9 @@ use super::{
     files::{self, CA, CERTIFICATE, KEY, PemFiles, unusable},
     peer::member_name,
     reasons,
+    renewal::Source,
     time::NodeTime,
+    validity,
 };
 use predis_types::Clock;
 use rustls::{
@@ -17,8 +19,28 @@ use rustls::{
     crypto::{CryptoProvider, ring},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
-use std::sync::Arc;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use std::{path::Path, sync::Arc};
+
+/// The files of a member, and the clock against which they are checked.
+#[derive(Clone)]
+pub(super) struct MemberFiles {
+    pub(super) config: TlsConfig,
+    pub(super) clock: Arc<dyn Clock>,
+}
+
+impl Source for MemberFiles {
+    type Loaded = Configs;
+
+    const NAME: &'static str = "member";
+
+    fn paths(&self) -> Vec<&Path> {
+        vec![&self.config.authority, &self.config.certificate, &self.config.key]
+    }
+
+    fn load(&self) -> Result<Configs, TlsError> {
+        Configs::read(&self.config, self.clock.clone())
+    }
+}
 
 /// The rustls configurations that were built from one load of the certificate and key files.
 pub(super) struct Configs {
@@ -29,6 +51,8 @@ pub(super) struct Configs {
     pub(super) member: Arc<ClientConfig>,
     /// When the node's certificate expires, in seconds since the Unix epoch.
     pub(super) expires_at_s: i64,
+    /// When the first of the CAs that it depends on expires.
+    pub(super) ca_expires_at_s: Option<i64>,
 }
 
 /// The certificate verifiers for incoming connections (`clients`) and outgoing connections (`members`).
@@ -54,7 +78,8 @@ impl Configs {
                 grpc: server(&[b"h2"])?,
                 metrics: server(&[b"http/1.1"])?,
                 member: member(&pem, &verifiers, &provider, &time)?,
-                expires_at_s: expires_at_s(&pem),
+                expires_at_s: validity::expires_at_s(&pem.chain),
+                ca_expires_at_s: validity::ca_expires_at_s(&pem.chain, &pem.authorities),
             })
         };
         build().map_err(|error: rustls::Error| {
@@ -139,10 +164,4 @@ fn member(
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
-}
-
-/// Returns the expiry time of the node's certificate, or 0 if it cannot be parsed, which verification has already ruled out.
-fn expires_at_s(pem: &PemFiles) -> i64 {
-    let parsed = pem.chain.first().and_then(|leaf| X509Certificate::from_der(leaf).ok());
-    parsed.map_or(0, |(_, certificate)| certificate.validity().not_after.timestamp())
 }

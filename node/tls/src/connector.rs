@@ -49,7 +49,7 @@ impl Connector for MemberConnector {
         let connecting = self.inner.connect(&addr);
         Box::pin(async move {
             let stream = connecting.await?;
-            let config = tls.current.load().member.clone();
+            let config = tls.configs.current().member.clone();
             match TlsConnector::from(config).connect(peer::member_name(), stream).await {
                 Ok(stream) => Ok(Box::new(MemberStream::new(stream, tls, error_log, addr)) as BoxedStream),
                 Err(error) => {

@@ -7,8 +7,9 @@ use rustls::{
 };
 use std::{
     fs::File,
+    hash::{DefaultHasher, Hash, Hasher},
     io::{self, Read},
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{FileTypeExt, MetadataExt},
     path::Path,
     sync::Arc,
 };
@@ -26,6 +27,8 @@ const MAX_BYTES: u64 = 1 << 20;
 pub(super) struct PemFiles {
     /// The trusted CAs.
     pub(super) roots: Arc<RootCertStore>,
+    /// The certificates of the trusted CAs.
+    pub(super) authorities: Vec<CertificateDer<'static>>,
     /// The node's certificate, followed by any intermediate certificates. It is never empty.
     pub(super) chain: Vec<CertificateDer<'static>>,
     /// The node's private key.
@@ -34,19 +37,37 @@ pub(super) struct PemFiles {
 
 /// Reads the CA, certificate and key files.
 pub(super) fn read(config: &TlsConfig) -> Result<PemFiles, TlsError> {
+    let authorities = certificates(CA, &config.authority)?;
     Ok(PemFiles {
-        roots: roots(CA, &config.authority)?,
+        roots: roots(CA, &config.authority, &authorities)?,
+        authorities,
         chain: certificates(CERTIFICATE, &config.certificate)?,
         key: key(KEY, &config.key, OnExposedKey::Reject)?,
     })
 }
 
-/// Reads the certificates of CAs.
-pub(super) fn roots(field: &'static str, path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+/// Hashes the contents of the files. Returns `None` if one is a pipe, which can be read only once.
+pub(super) fn fingerprint(paths: &[&Path]) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
+    for path in paths {
+        if path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) {
+            return None;
+        }
+        read_file("", path, |_| Ok(())).ok().as_deref().hash(&mut hasher);
+    }
+    Some(hasher.finish())
+}
+
+/// Builds a trust store from the certificates that were read from `path`.
+pub(super) fn roots(
+    field: &'static str,
+    path: &Path,
+    certificates: &[CertificateDer<'static>],
+) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(field, path)? {
+    for certificate in certificates {
         roots
-            .add(certificate)
+            .add(certificate.clone())
             .map_err(|error| unusable(field, path, format!("not a CA certificate: {error}")))?;
     }
     Ok(Arc::new(roots))
@@ -76,6 +97,7 @@ pub(super) fn certificates(
 pub(super) enum OnExposedKey {
     Reject,
     Warn,
+    Allow,
 }
 
 /// Reads a private key.

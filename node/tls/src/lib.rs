@@ -1,7 +1,7 @@
 //! TLS: one certificate for every port of a node, and for its connections to other members.
 //!
 //! ```text
-//! files --read, check--> Configs (swapped whole on a reload)
+//! files --read, check--> Configs (swapped whole when the files change)
 //!                          |-- listener: handshakes in the background --> Incoming { peer }
 //!                          '-- connector: verifies MEMBER_NAME, presents the node's own certificate
 //! ```
@@ -19,20 +19,22 @@ mod listener;
 mod member_stream;
 mod peer;
 mod reasons;
+mod renewal;
 mod self_signed;
 mod time;
 mod user_port;
+mod validity;
 
 pub use error::TlsError;
 pub use handshakes::{Handshakes, Port};
 pub use user_port::UserTls;
 
-use arc_swap::ArcSwap;
-use configs::Configs;
+use configs::{Configs, MemberFiles};
 use handshakes::Outcome;
 use predis_access::Access;
 use predis_io::{Connector, Listener};
 use predis_types::Clock;
+use renewal::Renewable;
 use std::{path::PathBuf, sync::Arc};
 
 /// The DNS name that marks a certificate as belonging to a cluster member. It is never resolved. Members verify this name instead
@@ -74,10 +76,8 @@ pub enum ClientCertificates {
 
 /// A node's TLS state: its current certificates and its handshake counters.
 pub struct Tls {
-    config: TlsConfig,
-    clock: Arc<dyn Clock>,
     access: Arc<Access>,
-    current: ArcSwap<Configs>,
+    configs: Arc<Renewable<MemberFiles>>,
     handshakes: Handshakes,
 }
 
@@ -87,22 +87,23 @@ impl Tls {
     /// # Errors
     /// See [`TlsError`].
     pub fn load(config: TlsConfig, clock: Arc<dyn Clock>, access: Arc<Access>) -> Result<Arc<Tls>, TlsError> {
-        let current = ArcSwap::from_pointee(Configs::read(&config, clock.clone())?);
-        Ok(Arc::new(Tls { config, clock, access, current, handshakes: Handshakes::default() }))
+        let configs = Renewable::load(MemberFiles { config, clock })?;
+        Ok(Arc::new(Tls { access, configs, handshakes: Handshakes::default() }))
     }
 
-    /// Reloads the certificate and key files. Only new connections are affected.
+    /// Reloads the certificate and key files without waiting for the next poll. Only new connections are affected.
     ///
     /// # Errors
     /// Fails like [`Tls::load`]. The previous certificates then stay in use.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let configs = Configs::read(&self.config, self.clock.clone())?;
-        self.current.store(Arc::new(configs));
-        Ok(())
+        self.configs.reload()
     }
 
     /// Wraps `inner` in a listener that returns connections once they have completed the TLS handshake.
+    ///
+    /// From the first call on, changed files are reloaded automatically. It must be made within a Tokio runtime.
     pub fn listener(self: &Arc<Self>, port: Port, inner: Box<dyn Listener>) -> Box<dyn Listener> {
+        self.configs.start_polling();
         let acceptor = Arc::new(listener::ClusterAcceptor { tls: self.clone(), port });
         Box::new(listener::TlsListener::new(acceptor, inner))
     }
@@ -119,7 +120,17 @@ impl Tls {
 
     /// Returns the expiry time of the certificate that new connections get, in seconds since the Unix epoch.
     pub fn expires_at_s(&self) -> i64 {
-        self.current.load().expires_at_s
+        self.configs.current().expires_at_s
+    }
+
+    /// Returns the earliest expiry time among the CAs that this certificate depends on, in seconds since the Unix epoch.
+    pub fn ca_expires_at_s(&self) -> Option<i64> {
+        self.configs.current().ca_expires_at_s
+    }
+
+    /// Returns true if the files have changed but cannot be used, so that the previous ones are still in use.
+    pub fn is_reload_failing(&self) -> bool {
+        self.configs.is_failing()
     }
 }
 

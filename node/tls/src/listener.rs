@@ -45,7 +45,7 @@ pub(super) struct ClusterAcceptor {
 
 impl Acceptor for ClusterAcceptor {
     fn config(&self) -> Arc<ServerConfig> {
-        self.tls.current.load().server(self.port)
+        self.tls.configs.current().server(self.port)
     }
 
     fn completed(&self) {

@@ -4,6 +4,7 @@
 //! while rustls rejects any certificate that is marked as a CA's. Accepting it grants nothing new: the handshake proves that the
 //! client has the CA's private key, with which it could issue itself any certificate.
 
+use super::validity;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::HandshakeSignatureValid,
@@ -23,13 +24,7 @@ pub(super) struct WithSelfSigned {
 fn check_usable(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) =
         x509_parser::parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now_s < parsed.validity().not_before.timestamp() {
-        return Err(CertificateError::NotValidYet);
-    }
-    if now_s > parsed.validity().not_after.timestamp() {
-        return Err(CertificateError::Expired);
-    }
+    validity::check(certificate, now)?;
     match parsed.extended_key_usage().map_err(|_| CertificateError::BadEncoding)? {
         Some(purposes) if !purposes.value.client_auth => Err(CertificateError::InvalidPurpose),
         _ => Ok(()),

@@ -5,6 +5,7 @@ mod files;
 mod handshakes;
 mod members;
 mod reload;
+mod renewal;
 mod user_port;
 
 use super::*;

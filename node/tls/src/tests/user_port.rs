@@ -1,6 +1,6 @@
 //! Tests `tls-port` in standalone mode.
 
-use super::*;
+use super::{renewal::next_poll, *};
 use predis_settings::{TlsAuthClients, TlsSettings};
 use std::os::unix::fs::PermissionsExt;
 
@@ -77,6 +77,46 @@ async fn new_files_replace_the_certificate() {
     assert!(!is_admitted(&tls, &client).await);
     tls.replace_with(&load(&settings(&directory, &new, TlsAuthClients::No)).unwrap());
     assert!(is_admitted(&tls, &client).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_valid_certificate_replaces_the_one_in_use() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
+    let tls = Arc::new(load(&settings(&directory, &authority, TlsAuthClients::No)).unwrap());
+    let client = Client::new(&authority, None);
+    assert!(is_admitted(&tls, &client).await);
+    let mismatched =
+        Issued { key: authority.issue(Kind::Server, ALWAYS).key, ..authority.issue(Kind::Server, ALWAYS) };
+    for invalid in [
+        authority.issue(Kind::Server, ALWAYS.start..NOW_S - 1),
+        authority.issue(Kind::Server, NOW_S + 1..NOW_S + DAY_S),
+        Authority::new().issue(Kind::Server, ALWAYS),
+        mismatched,
+    ] {
+        invalid.write(directory.path(), "redis");
+        next_poll().await;
+        assert!(tls.is_reload_failing());
+        assert!(is_admitted(&tls, &client).await);
+    }
+    authority.issue(Kind::Server, ALWAYS.start..NOW_S + DAY_S).write(directory.path(), "redis");
+    next_poll().await;
+    assert_eq!((tls.expires_at_s(), tls.is_reload_failing()), ((NOW_S + DAY_S) as i64, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_files_that_config_set_names_are_followed_and_need_not_be_from_the_clients_ca() {
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
+    let public = Authority::new();
+    let tls = Arc::new(load(&settings(&first, &Authority::new(), TlsAuthClients::No)).unwrap());
+    let moved = settings(&second, &Authority::new(), TlsAuthClients::No);
+    public.issue(Kind::Server, ALWAYS).write(second.path(), "redis");
+    tls.replace_with(&load(&moved).unwrap());
+    assert!(is_admitted(&tls, &Client::new(&public, None)).await);
+    public.issue(Kind::Server, ALWAYS.start..NOW_S + DAY_S).write(second.path(), "redis");
+    next_poll().await;
+    assert_eq!(tls.expires_at_s(), (NOW_S + DAY_S) as i64);
 }
 
 #[test]
