@@ -78,8 +78,20 @@ pub(crate) struct NewRelicConfig {
     pub(crate) key_file: PathBuf,
     /// The id of the account that receives events.
     pub(crate) account: u64,
+    /// By default, the license key decides.
+    pub(crate) region: Option<NewRelicRegion>,
     /// Replaces the base URLs of all three of New Relic's APIs.
     pub(crate) url: Option<String>,
+}
+
+/// A set of New Relic's endpoints.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NewRelicRegion {
+    Us,
+    Eu,
+    Jp,
+    Fedramp,
 }
 
 #[derive(Deserialize)]

@@ -12,6 +12,7 @@ pub(crate) enum Scope {
     /// The metric has a single series, without a subject.
     Cluster,
     Node,
+    Region,
     Tenant,
     Command,
     Policy,
@@ -72,7 +73,7 @@ metrics! {
     /// Nodes that are up.
     NodesUp = "nodes_up", Cluster, Exported;
     /// Members of the cluster that are down.
-    NodesDown = "nodes_down", Cluster, ConsoleOnly;
+    NodesDown = "nodes_down", Cluster, Exported;
     /// Commands per second. A forwarded command counts once.
     Calls = "calls", Cluster, Exported;
     /// Error replies per second, without MOVED.
@@ -127,6 +128,8 @@ metrics! {
     NetworkBytes = "network_bytes", Direction, ConsoleOnly;
     /// The largest lag of an in-sync replica, in log entries.
     ReplicationLag = "replication_lag_entries", Cluster, Exported;
+    /// An upper bound on the staleness of a region's readable replicas, in seconds.
+    RegionStalenessS = "region_staleness_s", Region, Exported;
     /// The mean utilization of the GPUs.
     GpuUtilization = "gpu_utilization", Cluster, Exported;
     /// Memory used in a tier.
@@ -194,7 +197,7 @@ metrics! {
     /// A tenant's hit ratio minus the one that Redis's `allkeys-lfu` would have had.
     TenantGainOverRedisLfu = "tenant_gain_over_redis_lfu", Tenant, ConsoleOnly;
     /// How far a tenant's traffic has moved from its baseline, by one test.
-    DriftScore = "drift_score", TenantAndTest, ConsoleOnly;
+    DriftScore = "drift_score", TenantAndTest, Exported;
     /// Hits per second that LRU would have missed with a multiple of the memory. It is negative if LRU would have hit more.
     HitsBeyondScaledLru = "hits_beyond_scaled_lru", Multiple, ConsoleOnly;
     /// The part of `memory_bytes` that belongs to the tenants that `hits_beyond_scaled_lru` describes.

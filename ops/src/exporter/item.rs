@@ -46,6 +46,7 @@ impl DataPoint {
         let name = match self.series.metric.scope() {
             Scope::Cluster => return common.clone(),
             Scope::Node => "node",
+            Scope::Region => "region",
             Scope::Tenant => "tenant",
             Scope::Command => "command",
             Scope::Policy => "policy",

@@ -8,7 +8,7 @@ use super::{
     item::{DataPoint, Event, Span},
 };
 use crate::{
-    config::{EventKind, NewRelicConfig, Tags},
+    config::{EventKind, NewRelicConfig, NewRelicRegion, Tags},
     series::UnixSeconds,
 };
 use serde::Serialize;
@@ -36,6 +36,18 @@ const EU: Region = Region {
     traces: "https://trace-api.eu.newrelic.com",
 };
 
+const JP: Region = Region {
+    metrics: "https://metric-api.jp.nr-data.net",
+    events: "https://insights-collector.jp.nr-data.net",
+    traces: "https://trace-api.jp.nr-data.net",
+};
+
+const FEDRAMP: Region = Region {
+    metrics: "https://gov-metric-api.newrelic.com",
+    events: "https://gov-insights-collector.newrelic.com",
+    traces: "https://gov-trace-api.newrelic.com",
+};
+
 pub(super) fn register(config: &NewRelicConfig, registry: &mut Registry<'_>) -> Result<(), SetupError> {
     let account = Account::new(config, &registry.config.tags)
         .map_err(|cause| SetupError { name: "newrelic", cause })?;
@@ -57,8 +69,17 @@ struct Account {
 
 impl Account {
     fn new(config: &NewRelicConfig, tags: &Tags) -> Result<Account, ExportError> {
-        // A license key begins with the name of its region, unless that is the US.
-        let region = if read_secret(&config.key_file)?.starts_with("eu") { &EU } else { &US };
+        let key = read_secret(&config.key_file)?;
+        let region = match config.region {
+            Some(NewRelicRegion::Us) => &US,
+            Some(NewRelicRegion::Eu) => &EU,
+            Some(NewRelicRegion::Jp) => &JP,
+            Some(NewRelicRegion::Fedramp) => &FEDRAMP,
+            // A license key begins with the name of its region, unless that is the US.
+            None if key.starts_with("eu") => &EU,
+            None if key.starts_with("jp") => &JP,
+            None => &US,
+        };
         Ok(Account {
             id: config.account,
             region,
@@ -239,8 +260,11 @@ mod tests {
     use std::path::Path;
 
     fn account_with(key_file: &Path) -> Account {
-        Account::new(&NewRelicConfig { key_file: key_file.to_owned(), account: 7, url: None }, &tags())
-            .unwrap()
+        Account::new(
+            &NewRelicConfig { key_file: key_file.to_owned(), account: 7, region: None, url: None },
+            &tags(),
+        )
+        .unwrap()
     }
 
     fn account() -> Account {
@@ -317,5 +341,27 @@ mod tests {
         assert_eq!(urls(account_with(&file)), eu);
         let headers = header_lines(&Metrics(account_with(&file)));
         assert_eq!(headers, ["content-type: application/json", "api-key: eu01xxkey"]);
+        assert_eq!(
+            urls(account_with(&file_with("jpxxkey")))[0],
+            "https://metric-api.jp.nr-data.net/metric/v1"
+        );
+    }
+
+    #[test]
+    fn a_configured_region_overrides_the_key() {
+        let key_file = file_with("eu01xxkey");
+        for (region, host) in [
+            ("us", "metric-api.newrelic.com"),
+            ("jp", "metric-api.jp.nr-data.net"),
+            ("fedramp", "gov-metric-api.newrelic.com"),
+        ] {
+            let config =
+                serde_json::from_value(json!({"key_file": *key_file, "account": 7, "region": region}))
+                    .unwrap();
+            assert_eq!(
+                Metrics(Account::new(&config, &tags()).unwrap()).api().url,
+                format!("https://{host}/metric/v1")
+            );
+        }
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     series::{Metric, Signals},
     snapshot::{CALL_TIMEOUT, Snapshot},
 };
+use std::collections::BTreeMap;
 
 /// The series that are a gauge of the node.
 const GAUGES: [(Metric, &str); 6] = [
@@ -35,6 +36,8 @@ pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &
         }
     }
 
+    measure_regions(now, signals);
+
     for interval in &interval.nodes {
         let name = &interval.node.name;
         let mut durations = Histogram::default();
@@ -56,5 +59,19 @@ pub(super) fn measure(now: &Snapshot, interval: &ClusterInterval<'_>, signals: &
             hits + interval.rate("predis_keyspace_misses_total"),
         );
         signals.set(Metric::NodeCpus.of(name), interval.rate("predis_cpu_seconds_total"));
+    }
+}
+
+/// A region is as stale as its stalest node.
+fn measure_regions(now: &Snapshot, signals: &mut Signals) {
+    let mut staleness_s = BTreeMap::<&str, f64>::new();
+    for node in now.status.up_nodes().filter(|node| !node.region.is_empty()) {
+        if let Some(seconds) = now.node_sum(node.id, "predis_replica_staleness_seconds") {
+            let highest = staleness_s.entry(&node.region).or_default();
+            *highest = highest.max(seconds);
+        }
+    }
+    for (region, seconds) in staleness_s {
+        signals.set(Metric::RegionStalenessS.of(region), seconds);
     }
 }

@@ -58,6 +58,24 @@ fn rates_and_ratios_cover_all_nodes() {
 }
 
 #[test]
+fn a_region_is_as_stale_as_its_stalest_node() {
+    let pages = [
+        "predis_replica_staleness_seconds 0.5",
+        "predis_replica_staleness_seconds 3",
+        "predis_replica_staleness_seconds 1",
+        "",
+    ];
+    let mut now = snapshot(15.0, &pages);
+    for (node, region) in now.status.nodes.iter_mut().zip(["us", "us", "eu", "witness"]) {
+        node.region = region.to_owned();
+    }
+    let signals = signals(&Snapshot::default(), &now);
+    assert_signal(&signals, "region_staleness_s/us", 3.0);
+    assert_signal(&signals, "region_staleness_s/eu", 1.0);
+    assert_eq!(signals.get(&Metric::RegionStalenessS.of("witness")), None);
+}
+
+#[test]
 fn a_ratio_of_few_lookups_is_not_reported() {
     let signals = signals(&snapshot(10.0, &[&reads("shop", 0, 0)]), &snapshot(15.0, &[&reads("shop", 3, 1)]));
     assert_signal(&signals, "hits", 0.6);
