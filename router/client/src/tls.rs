@@ -9,9 +9,10 @@
 use crate::net::{BoxedStream, host_of};
 use predis_types::lock;
 use rustls::{
-    ClientConfig, RootCertStore,
+    CertificateError, ClientConfig, RootCertStore,
     crypto::ring,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem, pem::PemObject},
+    server::WebPkiClientVerifier,
 };
 use std::{
     fmt,
@@ -35,14 +36,24 @@ pub struct Tls {
 struct Files {
     authority: PathBuf,
     identity: Option<(PathBuf, PathBuf)>,
-    /// The last configuration that was valid, and a hash of the files' contents at the last attempt to load them.
-    current: Mutex<(Configs, u64)>,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    /// The last configuration that was valid.
+    configs: Configs,
+    /// The fingerprint of the files that it was built from.
+    loaded: u64,
+    /// The fingerprint of the invalid files that were logged last.
+    logged: Option<u64>,
 }
 
 #[derive(Clone)]
-struct Configs {
-    resp: Arc<ClientConfig>,
+pub(crate) struct Configs {
+    pub(crate) resp: Arc<ClientConfig>,
     grpc: Arc<ClientConfig>,
+    /// Why a server with the same CA file would reject the client's certificate. Servers may trust other CAs.
+    identity_problem: Option<rustls::Error>,
 }
 
 /// Why files do not make TLS.
@@ -95,7 +106,11 @@ impl Tls {
         let files = Arc::new(Files {
             authority: authority.to_owned(),
             identity: identity.map(|(certificate, key)| (certificate.to_owned(), key.to_owned())),
-            current: Mutex::new((Tls::load(authority, identity)?, fingerprint)),
+            current: Mutex::new(Current {
+                configs: Tls::load(authority, identity)?,
+                loaded: fingerprint,
+                logged: None,
+            }),
         });
         Ok(Tls { files, server_name: None })
     }
@@ -108,20 +123,43 @@ impl Tls {
 
     /// Returns the configuration for a new connection. While the files are invalid, as between the replacement of a certificate
     /// and that of its key, the previous one stays in use.
-    fn configs(&self) -> Configs {
+    pub(crate) fn configs(&self) -> Configs {
         let Files { authority, identity, current } = &*self.files;
         let identity = identity.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
         let fingerprint = fingerprint(authority, identity);
-        let (configs, loaded) = &mut *lock(current);
-        if std::mem::replace(loaded, fingerprint) != fingerprint {
-            match Tls::load(authority, identity) {
-                Ok(renewed) => *configs = renewed,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot reload the TLS files, so the previous ones stay in use")
+        let mut current = lock(current);
+        // Invalid files are tried again each time, because a certificate may become valid without a change.
+        if current.loaded != fingerprint {
+            match Tls::renew(&current.configs, authority, identity) {
+                Ok(configs) => *current = Current { configs, loaded: fingerprint, logged: None },
+                Err(error) if current.logged.replace(fingerprint) != Some(fingerprint) => {
+                    tracing::warn!(%error, "cannot reload the TLS files, so the previous ones stay in use");
                 }
+                Err(_) => {}
             }
         }
-        configs.clone()
+        current.configs.clone()
+    }
+
+    /// Loads changed files, unless the client's certificate is outside its validity period, or has lost the CA file's trust.
+    fn renew(
+        in_use: &Configs,
+        authority: &Path,
+        identity: Option<(&Path, &Path)>,
+    ) -> Result<Configs, TlsError> {
+        use CertificateError::{ExpiredContext, NotValidYetContext};
+        let renewed = Tls::load(authority, identity)?;
+        let Some(((path, _), reason)) = identity.zip(renewed.identity_problem.clone()) else {
+            return Ok(renewed);
+        };
+        let is_untimely = matches!(
+            reason,
+            rustls::Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. })
+        );
+        if is_untimely || in_use.identity_problem.is_none() {
+            return Err(TlsError::Unusable { what: CERTIFICATE, path: path.to_owned(), reason });
+        }
+        Ok(renewed)
     }
 
     fn load(authority: &Path, identity: Option<(&Path, &Path)>) -> Result<Configs, TlsError> {
@@ -133,19 +171,25 @@ impl Tls {
         for root in certificates(AUTHORITY, authority)? {
             roots.add(root).map_err(unusable(AUTHORITY, authority))?;
         }
+        let roots = Arc::new(roots);
+        let mut identity_problem = None;
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for the default versions of TLS")
-            .with_root_certificates(roots);
+            .with_root_certificates(roots.clone());
         let resp = match identity {
             None => builder.with_no_client_auth(),
-            Some((certificate, key)) => builder
-                .with_client_auth_cert(certificates(CERTIFICATE, certificate)?, private_key(key)?)
-                .map_err(unusable(CERTIFICATE, certificate))?,
+            Some((certificate, key)) => {
+                let chain = certificates(CERTIFICATE, certificate)?;
+                identity_problem = verify_identity(&chain, roots);
+                builder
+                    .with_client_auth_cert(chain, private_key(key)?)
+                    .map_err(unusable(CERTIFICATE, certificate))?
+            }
         };
         let mut grpc = resp.clone();
         grpc.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Configs { resp: Arc::new(resp), grpc: Arc::new(grpc) })
+        Ok(Configs { resp: Arc::new(resp), grpc: Arc::new(grpc), identity_problem })
     }
 
     /// Speaks TLS over a connection to the RESP port of `addr`, `host:port`.
@@ -166,6 +210,15 @@ impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Tls(..)")
     }
+}
+
+/// Returns why a server that trusts `roots` would reject `chain` now.
+fn verify_identity(chain: &[CertificateDer<'_>], roots: Arc<RootCertStore>) -> Option<rustls::Error> {
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::new(ring::default_provider()))
+        .build()
+        .ok()?;
+    let (leaf, intermediates) = chain.split_first()?;
+    verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).err()
 }
 
 /// Hashes the contents of the files. Modification times would miss a file that is replaced within one tick of the clock.

@@ -11,6 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::{ServerConfig, crypto::ring, pki_types::PrivateKeyDer};
 use std::{
     io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Duration,
@@ -24,6 +25,7 @@ use tonic::{Request, Response, Status, transport::Server};
 struct House {
     directory: TempDir,
     server: Arc<ServerConfig>,
+    issuer: Issuer<'static, KeyPair>,
 }
 
 impl House {
@@ -43,7 +45,19 @@ impl House {
             .with_single_cert(vec![leaf.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
             .unwrap();
         server.alpn_protocols = vec![b"h2".to_vec()];
-        House { directory, server: Arc::new(server) }
+        House { directory, server: Arc::new(server), issuer }
+    }
+
+    /// Writes a client certificate for the given years, and its key.
+    fn issue(&self, (certificate, key): (&Path, &Path), years: Range<i32>) -> Vec<u8> {
+        let pair = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.not_before = rcgen::date_time_ymd(years.start, 1, 1);
+        params.not_after = rcgen::date_time_ymd(years.end, 1, 1);
+        let issued = params.signed_by(&pair, &self.issuer).unwrap();
+        std::fs::write(certificate, issued.pem()).unwrap();
+        std::fs::write(key, pair.serialize_pem()).unwrap();
+        issued.der().to_vec()
     }
 
     fn authority(&self) -> PathBuf {
@@ -93,6 +107,26 @@ async fn new_connections_use_the_files_as_they_are_then_unless_they_are_invalid(
     std::fs::copy(new.authority(), old.authority()).unwrap();
     assert!(greeted(&new, &tls, "cache.example:6379").await.is_ok());
     assert!(greeted(&old, &tls, "cache.example:6379").await.is_err());
+}
+
+#[test]
+fn only_a_valid_client_certificate_replaces_the_one_in_use() {
+    let ours = House::new("cache.example");
+    let certificate = ours.directory.path().join("client.crt");
+    let key = ours.directory.path().join("client.key");
+    let identity = (certificate.as_path(), key.as_path());
+    let first = ours.issue(identity, 2000..3000);
+    let tls = Tls::read(&ours.authority(), Some(identity)).unwrap();
+    let presented = || {
+        let resolver = tls.configs().resp.client_auth_cert_resolver.clone();
+        resolver.resolve(&[], &[rustls::SignatureScheme::ECDSA_NISTP256_SHA256]).unwrap().cert[0].to_vec()
+    };
+    for (issuer, years) in [(&ours, 2000..2001), (&ours, 2999..3000), (&House::new("other"), 2000..3000)] {
+        issuer.issue(identity, years);
+        assert_eq!(presented(), first);
+    }
+    let renewed = ours.issue(identity, 2000..3000);
+    assert_eq!(presented(), renewed);
 }
 
 #[test]
