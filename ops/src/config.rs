@@ -120,6 +120,7 @@ pub(crate) enum AwsSource {
     Environment,
     Profile,
     WebIdentity,
+    Container,
     InstanceRole,
 }
 

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! ops.toml, environment --> source --> profile: keys in files
-//!                              '-----> temporary: STS or the instance metadata service --> Provider's cache --> sigv4
+//!                              '-----> temporary: STS, a container's agent or the instance metadata service --> Provider's cache --> sigv4
 //! ```
 
+mod container;
 mod profile;
 pub(super) mod sigv4;
 mod source;

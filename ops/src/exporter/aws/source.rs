@@ -2,9 +2,10 @@
 
 use super::{
     AwsCredentials,
+    container::Agent,
     profile::{DEFAULT_PROFILE, Profile},
     regional_url,
-    temporary::{Issuer, Role, Sts},
+    temporary::{CONTAINER_AGENT, Issuer, Role, Sts},
 };
 use crate::{
     config::{AwsSource, CloudWatchConfig},
@@ -30,11 +31,11 @@ impl Environment {
     }
 
     /// An empty variable counts as unset.
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    fn require(&self, name: &str) -> Result<String, ExportError> {
+    pub(super) fn require(&self, name: &str) -> Result<String, ExportError> {
         let missing = || ExportError::Settings(format!("the environment variable {name} is not set"));
         self.get(name).map(str::to_owned).ok_or_else(missing)
     }
@@ -88,6 +89,7 @@ impl Source {
             AwsSource::Environment => setup.environment_keys(),
             AwsSource::Profile => setup.profile(),
             AwsSource::WebIdentity => setup.web_identity(),
+            AwsSource::Container => setup.container(),
             AwsSource::InstanceRole => setup.instance_role(),
         }
     }
@@ -116,6 +118,7 @@ impl Setup<'_> {
             None if is_set("AWS_PROFILE") || !self.environment.shared_files().is_empty() => {
                 Ok(AwsSource::Profile)
             }
+            None if Agent::is_announced(self.environment) => Ok(AwsSource::Container),
             None => Err(ExportError::Settings(
                 "no AWS credentials were found: set credentials_file, profile, AWS_ACCESS_KEY_ID or \
                  AWS_WEB_IDENTITY_TOKEN_FILE, or on EC2 credentials = \"instance-role\""
@@ -143,6 +146,12 @@ impl Setup<'_> {
         };
         let token_file = self.environment.require("AWS_WEB_IDENTITY_TOKEN_FILE")?.into();
         Ok(Source::Temporary(Box::new(Issuer::WebIdentity { sts: self.sts()?, role, token_file })))
+    }
+
+    fn container(&self) -> Result<Source, ExportError> {
+        let agent = Agent::new(self.environment, self.ca_file)
+            .map_err(|cause| ExportError::AwsService { service: CONTAINER_AGENT, cause: Box::new(cause) })?;
+        Ok(Source::Temporary(Box::new(Issuer::Container(agent))))
     }
 
     fn instance_role(&self) -> Result<Source, ExportError> {

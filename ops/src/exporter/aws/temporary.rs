@@ -1,7 +1,8 @@
-//! Fetches temporary credentials from the Security Token Service (STS), or from EC2's instance metadata service.
+//! Fetches temporary credentials from the Security Token Service (STS), a container's agent, or EC2's instance metadata service.
 
 use super::{
     AwsCredentials,
+    container::Agent,
     profile::Profile,
     sigv4::{Target, signed_headers},
 };
@@ -24,6 +25,8 @@ use std::{
 use tokio::time::timeout;
 
 const ISSUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) const CONTAINER_AGENT: &str = "the container's agent";
 
 const METADATA_TOKEN_PATH: &str = "/latest/api/token";
 const METADATA_ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
@@ -55,6 +58,7 @@ pub(super) enum Issuer {
         caller: Profile,
         external_id: Option<String>,
     },
+    Container(Agent),
     InstanceRole {
         metadata: Http,
     },
@@ -66,6 +70,7 @@ impl Issuer {
         match self {
             Issuer::WebIdentity { token_file, .. } => read_secret(token_file).map(drop),
             Issuer::AssumedRole { caller, .. } => caller.keys().map(drop),
+            Issuer::Container(agent) => agent.authorization().map(drop),
             Issuer::InstanceRole { .. } => Ok(()),
         }
     }
@@ -73,6 +78,7 @@ impl Issuer {
     pub(super) async fn issue(&self, now: UnixSeconds) -> Result<Issued, ExportError> {
         let service = match self {
             Issuer::WebIdentity { .. } | Issuer::AssumedRole { .. } => "STS",
+            Issuer::Container(_) => CONTAINER_AGENT,
             Issuer::InstanceRole { .. } => "the instance metadata service",
         };
         let issued = timeout(ISSUE_TIMEOUT, self.request(now)).await.unwrap_or(Err(ExportError::Timeout));
@@ -95,6 +101,9 @@ impl Issuer {
                 let headers = signed_headers(&target, &caller.keys()?, &body, now);
                 sts.call(Request { headers, body }, Secrets::default()).await
             }
+            Issuer::Container(agent) => parse_role(
+                &metadata_text(&agent.http, Method::GET, &agent.path, agent.authorization()?).await?,
+            ),
             Issuer::InstanceRole { metadata } => instance_credentials(metadata).await,
         }
     }
@@ -142,7 +151,7 @@ impl Sts {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct InstanceCredentials {
+struct RoleCredentials {
     access_key_id: String,
     secret_access_key: String,
     token: String,
@@ -152,19 +161,23 @@ struct InstanceCredentials {
 /// Speaks version 2 of the metadata service, in which every request presents a session token.
 async fn instance_credentials(metadata: &Http) -> Result<Issued, ExportError> {
     let ttl = Header::public("x-aws-ec2-metadata-token-ttl-seconds", METADATA_TOKEN_TTL_S);
-    let token = metadata_text(metadata, Method::PUT, METADATA_TOKEN_PATH, ttl).await?;
+    let token = metadata_text(metadata, Method::PUT, METADATA_TOKEN_PATH, Some(ttl)).await?;
     let token = Header::new("x-aws-ec2-metadata-token", token.trim());
 
-    let roles = match metadata_text(metadata, Method::GET, METADATA_ROLES_PATH, token.clone()).await {
+    let roles = match metadata_text(metadata, Method::GET, METADATA_ROLES_PATH, Some(token.clone())).await {
         Err(ExportError::Status { status: 404, .. }) => String::new(),
         roles => roles?,
     };
     let no_role = || ExportError::Settings("the instance has no IAM role".to_owned());
     let path = format!("{METADATA_ROLES_PATH}{}", roles.split_whitespace().next().ok_or_else(no_role)?);
 
-    let json = metadata_text(metadata, Method::GET, &path, token).await?;
+    parse_role(&metadata_text(metadata, Method::GET, &path, Some(token)).await?)
+}
+
+/// Parses the credentials of an instance's or a container's role, which have the same form.
+fn parse_role(json: &str) -> Result<Issued, ExportError> {
     // The parser's message could quote the credentials.
-    let reply: InstanceCredentials = serde_json::from_str(&json).map_err(|_| ExportError::UnexpectedReply)?;
+    let reply: RoleCredentials = serde_json::from_str(json).map_err(|_| ExportError::UnexpectedReply)?;
     let credentials = AwsCredentials {
         access_key_id: reply.access_key_id,
         secret_access_key: reply.secret_access_key,
@@ -177,9 +190,9 @@ async fn metadata_text(
     metadata: &Http,
     method: Method,
     path: &str,
-    header: Header,
+    header: Option<Header>,
 ) -> Result<String, ExportError> {
-    let request = Request { headers: vec![header], body: String::new() };
+    let request = Request { headers: Vec::from_iter(header), body: String::new() };
     let mut secrets = Secrets::default();
     secrets.add_headers(&request.headers);
     successful_body(metadata.call(method, path, request).await?, &secrets)

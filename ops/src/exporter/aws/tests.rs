@@ -221,6 +221,57 @@ async fn an_instance_role_is_read_with_a_session_token() {
     }
 }
 
+#[tokio::test]
+async fn a_pod_identity_is_fetched_with_the_current_token() {
+    let agent = MockServer::start(|request| match (&*request.line, request.header("authorization")) {
+        ("GET /v1/credentials", Some("revoked.jwt")) => {
+            (400, r#"{"message": "revoked.jwt is invalid"}"#.to_owned())
+        }
+        ("GET /v1/credentials", Some(token)) => {
+            let keys = format!(r#""AccessKeyId": "id", "SecretAccessKey": "key", "Token": "for-{token}""#);
+            (200, format!(r#"{{{keys}, "AccountId": "1", "Expiration": "2023-11-14T23:13:20Z"}}"#))
+        }
+        _ => (404, String::new()),
+    })
+    .await;
+    let url = format!("{}/v1/credentials", agent.url.trim_end_matches('/'));
+    let url = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*url);
+    let token = file_with("first.jwt\n");
+    let provider = open("", &[url, ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", text(&token))]).unwrap();
+    provider.renew_if_due(AT).await.unwrap();
+    assert_eq!(current(&provider), "id key for-first.jwt");
+
+    std::fs::write(&token, "second.jwt").unwrap();
+    provider.renew_if_due(AT + 3300.0).await.unwrap();
+    assert_eq!((&*current(&provider), agent.requests().len()), ("id key for-second.jwt", 2));
+
+    let variables = [url, ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "revoked.jwt"), KEYS[0], KEYS[1]];
+    assert_eq!(current(&open("", &variables).unwrap()), "env-id env-secret -");
+    let error = open("credentials = 'container'", &variables).unwrap().renew_if_due(AT).await.unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "cannot get AWS credentials from the container's agent: status 400: [redacted] is invalid"
+    );
+}
+
+/// Choosing a source makes no request.
+#[test]
+fn a_containers_token_goes_without_tls_only_to_an_agent() {
+    let full_uri = |url| ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url);
+    for url in ["http://169.254.170.23/v1/credentials", "http://[fd00:ec2::23]/v1/credentials"] {
+        assert!(open("", &[full_uri(url)]).is_ok(), "{url}");
+    }
+    assert!(open("", &[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/credentials/1")]).is_ok());
+    let no_token = [full_uri("http://localhost"), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "no.token")];
+    for (error, cause) in [
+        (error_of("", &[full_uri("http://agent.example/")]), "agent: the URL must use https"),
+        (error_of("", &no_token), "no.token: "),
+        (error_of("credentials = 'container'", &[]), "AWS_CONTAINER_CREDENTIALS_FULL_URI is not set"),
+    ] {
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
 #[test]
 fn chinas_regions_have_their_own_domain() {
     assert_eq!(regional_url("sts", "eu-west-1"), "https://sts.eu-west-1.amazonaws.com");
