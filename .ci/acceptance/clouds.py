@@ -189,22 +189,28 @@ def instances(region="us-east-1"):
 
 
 def example(_, base, folder, checks):
-    module, vpcs, subnets = copy_modules(folder) / "example", {}, {}
+    module, places = copy_modules(folder) / "example", ["eu-west-1", "us-east-1", "eu-central-1"]
     print("    not tested: detailed monitoring, which moto lacks")
     (module.parent / "aws/override.tf").write_text('resource "aws_instance" "node" { monitoring = false }\n')
     init(module)
     with moto(base, folder):
-        for number, (region, zones) in enumerate([("eu-west-1", "abc"), ("us-east-1", "ab"), ("eu-central-1", "a")]):
-            vpcs[region], more = network(region, number, zones)
-            subnets.update(more)
-        secret = aws("secretsmanager create-secret --name predis --secret-string {} --query ARN")
-        tofu(module, "apply", "-auto-approve", image=IMAGE, secret=secret, vpcs=vpcs, subnets=subnets)
-        made = [instances(region) for region in vpcs]
+        (folder / "secret.json").write_text('{"tokens": "hush"}')
+        tofu(module, "apply", "-auto-approve", image=IMAGE, secret_file=str(folder / "secret.json"))
+        checks.that("hush" not in (module / "terraform.tfstate").read_text(), "the secret is not in the state")
+        for region in places:
+            routes = aws("ec2 describe-route-tables --query RouteTables[].Routes[].VpcPeeringConnectionId", region)
+            checks.that(len(routes) == 2, f"{region} reaches both others")
+            policy = f"iam get-role-policy --role-name {NAME}-{region} --policy-name"
+            policy = str(aws(f"{policy} {aws(f'iam list-role-policies --role-name {NAME}-{region}')['PolicyNames'][0]}"))
+            checks.that(":ecr:eu-west-1:210987654321:repository/team/predis'" in policy, f"{region} may pull the image")
+            secret = re.search(rf"arn:aws:secretsmanager:{region}:[^']+", policy)[0]
+            checks.that("hush" in str(aws(f"secretsmanager get-secret-value --secret-id {secret}", region)), f"{region} has it")
+        made = [instances(region) for region in places]
         checks.that(list(map(len, made)) == [3, 2, 1], "there are three nodes at home, two with a copy, and a witness")
         script = aws(f"ec2 describe-instance-attribute --attribute userData --instance-id {made[1][0]['InstanceId']}")
         check_script(checks, "aws", base64.b64decode(script["UserData"]["Value"]).decode())
         tofu(module, "destroy", "-auto-approve")
-        checks.that(not any(map(instances, vpcs)) and not aws("iam list-roles")["Roles"], "instances and roles are gone")
+        checks.that(not any(map(instances, places)) and not aws("iam list-roles")["Roles"], "instances and roles are gone")
 
 
 def stack(predis, base, folder, checks):

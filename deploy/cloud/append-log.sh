@@ -13,12 +13,4 @@ apply_log_settings() {
     aws ssm delete-parameter --name "$name"
 }
 
-{
-    # shellcheck disable=SC2154 # node.sh sets home.
-    declare -p home STACK AWS_DEFAULT_REGION
-    declare -f ctl apply_log_settings
-    echo 'while sleep 60; do apply_log_settings; done'
-} >/usr/local/sbin/predis-append-log
-printf '%s\n' '[Service]' 'ExecStart=/bin/bash /usr/local/sbin/predis-append-log' Nice=19 '[Install]' \
-    WantedBy=multi-user.target >/etc/systemd/system/predis-append-log.service
-systemctl enable --now predis-append-log
+install_loop predis-append-log apply_log_settings

@@ -1,36 +1,73 @@
 # shellcheck shell=bash
-# Runs a node on a machine of its own, in any cloud. Needs docker, jq, IMAGE and the node's PREDIS_* variables.
-# STOP_SECONDS is the time that the node gets to save its keys. With TRAINER=no, this machine runs no trainer.
+# Runs a node on a machine of its own, in any cloud. Needs docker, jq, openssl, IMAGE, the node's PREDIS_* variables, and the
+# function read_secret, which prints the deployment's secret.json. STOP_SECONDS is the time that the node gets to save its
+# keys. With LOG_GROUP, the containers' logs go to that group of CloudWatch Logs in CLOUDWATCH_REGION.
 set -euo pipefail
 umask 077
 home=${NODE_HOME:-/var/lib/predis}
 stop_seconds=${STOP_SECONDS:-120}
-hardened=(--detach --restart unless-stopped --read-only --cap-drop ALL --security-opt no-new-privileges
-    --user 65532:65532 --log-opt max-size=10m --log-opt max-file=5)
+ADMIN_REJECTED=77
 
+# Runs `predis ctl` as the admin or as_user, against this machine's node or the one at the address via.
 ctl() {
-    jq -r .tokens.admin.token "$home/secret.json" | docker exec -i predis predis ctl --token-file /dev/stdin "$@"
+    jq -r ".tokens.${as_user:-admin}.token" "$home/secret.json" |
+        docker exec -i predis predis ctl --token-file /dev/stdin ${via:+--addr "$via"} "$@"
 }
 
-# Reads the deployment's secret.json from standard input, starts the node, and verifies it.
-start_node() {
-    mkdir -p "$home/certs" "$home/data"
-    cat >"$home/secret.json"
+has_container() {
+    docker container inspect "$1" >/dev/null 2>&1
+}
+
+run_container() {
+    local logging=(--log-opt max-size=10m --log-opt max-file=5)
+    # An outage of CloudWatch must not block the program that logs.
+    [ -z "${LOG_GROUP:-}" ] || logging=(--log-driver awslogs --log-opt mode=non-blocking --log-opt "awslogs-group=$LOG_GROUP"
+        --log-opt "awslogs-region=$CLOUDWATCH_REGION" --log-opt "awslogs-stream=$PREDIS_NAME/$1")
+    docker run --name "$1" --detach --restart unless-stopped --read-only --cap-drop ALL --security-opt no-new-privileges \
+        --user 65532:65532 "${logging[@]}" "${@:2}"
+}
+
+# Writes the part $2 of the secret in the file $1 to $home/$3. A container never sees a partial file.
+extract() {
+    local file=$home/$3
+    mkdir -p "${file%/*}" && jq -er "$2" "$1" >"$file.new" && chown 65532:65532 "${file%/*}" "$file.new" &&
+        mv "$file.new" "$file"
+}
+
+install_certificates() {
+    local file
     for file in ca.crt server.crt server.key; do
-        jq -er --arg file "$file" '.certs[$file]' "$home/secret.json" >"$home/certs/$file"
+        extract "$1" ".certs[\"$file\"]" "certs/$file" || return
     done
-    chown -R 65532:65532 "$home/certs" "$home/data"
+}
+
+fetch_secret() {
+    read_secret >"$home/secret.json"
+}
+
+# Starts the node, and verifies it.
+start_node() {
+    mkdir -p "$home/data"
+    chown -R 65532:65532 "$home/data"
+    retry fetch_secret
+    install_certificates "$home/secret.json"
     extend_shutdown_timeout
-    if ! docker container inspect predis >/dev/null 2>&1; then
+    if ! has_container predis; then
         docker image inspect "$IMAGE" >/dev/null 2>&1 || retry docker pull "$IMAGE"
         prepare_gpu
-        docker run --name predis "${hardened[@]}" --stop-timeout "$stop_seconds" "${gpu_flags[@]}" \
+        run_container predis --stop-timeout "$stop_seconds" "${gpu_flags[@]}" \
             --publish 6379-6380:6379-6380 --publish 7379:7379 --publish 9090:9090 \
             --volume "$home/certs:/certs:ro" --volume "$home/data:/data" --env-file <(settings) "$IMAGE"
     fi
-    retry finish
-    start_trainer
-    start_datadog
+    retry verify_node
+}
+
+verify_node() {
+    local tokens=.tokens
+    docker exec -i predis predis health </dev/null || return
+    # Repeating a rotation that the cluster has completed would bring back tokens that were revoked since.
+    if ctl whoami >/dev/null; then tokens='.tokens | del(.[].previous)'; fi
+    jq "$tokens" "$home/secret.json" | finish || [ $? = "$ADMIN_REJECTED" ]
 }
 
 # Sets gpu_flags, which give the node its GPU, and let consumers share its socket and its IPC namespace.
@@ -56,8 +93,19 @@ extend_shutdown_timeout() {
     systemctl daemon-reload
 }
 
+# Gives the cluster the tokens on standard input, and checks it. An operator may have replaced tokens with `predis ctl`, which
+# is no fault of this node. Returns ADMIN_REJECTED if that has happened to the admin's.
 finish() {
-    jq .tokens "$home/secret.json" | docker exec -i predis predis deploy finish --timeout 50s ${PREDIS_DEVICE:+--gpu}
+    local tokens output status=0
+    tokens=$(cat)
+    output=$(docker exec -i predis predis deploy finish --timeout 20s ${PREDIS_DEVICE:+--gpu} \
+        --overlap "$(jq '.admin.overlap_s // 86400' <<<"$tokens")s" < <(echo "$tokens") 2>&1) || status=1
+    echo "$output"
+    case $output in
+    *WRONGPASS*) return 0 ;;
+    *"rejected the admin token"*) return "$ADMIN_REJECTED" ;;
+    *) return "$status" ;;
+    esac
 }
 
 settings() {
@@ -76,30 +124,23 @@ retry() {
     done
 }
 
-# Any machine may be replaced, so each runs a trainer. The one that holds the lease is active.
-start_trainer() {
-    [ "${TRAINER:-yes}" = yes ] || return 0
-    if ! jq -e .signing_key "$home/secret.json" >/dev/null; then
-        echo "no trainer is started, because secret.json has no signing key"
-        return 0
-    fi
-    mkdir -p "$home/trainer"
-    jq -r .signing_key "$home/secret.json" >"$home/trainer/signing.key"
-    jq -er .tokens.trainer.token "$home/secret.json" >"$home/trainer/token"
-    cp "$home/certs/ca.crt" "$home/trainer"
-    chown -R 65532:65532 "$home/trainer"
-    docker container inspect predis-trainer >/dev/null 2>&1 ||
-        docker run --name predis-trainer "${hardened[@]}" --no-healthcheck --cpus 1 --memory 512m \
-            --volume "$home/trainer:/trainer:ro" "$IMAGE" trainer --addr "$PREDIS_ADVERTISE:7379" \
-            --tls-authority /trainer/ca.crt --token-file /trainer/token --key /trainer/signing.key
+# Installs and starts the systemd service $1, which runs the command $2 with this script's functions and settings.
+install_service() {
+    local name
+    {
+        echo 'set -o pipefail; umask 077'
+        for name in home ADMIN_REJECTED IMAGE LOG_GROUP CLOUDWATCH_REGION STACK LEAVE_SECONDS AWS_DEFAULT_REGION "${!PREDIS_@}"; do
+            declare -p "$name" 2>/dev/null || true
+        done
+        declare -f
+        echo "$2"
+    } >"/usr/local/sbin/$1"
+    printf '%s\n' '[Service]' "ExecStart=/bin/bash /usr/local/sbin/$1" User=root Restart=on-failure RestartSec=10 '[Install]' \
+        WantedBy=multi-user.target >"/etc/systemd/system/$1.service"
+    systemctl enable --now "$1"
 }
 
-start_datadog() {
-    jq -er 'select(.datadog_key) | "DD_API_KEY=\(.datadog_key)", "DD_SITE=\(.datadog_site // "datadoghq.com")"' \
-        "$home/secret.json" >"$home/datadog.env" || return 0
-    jq -n '{instances: [{openmetrics_endpoint: "https://localhost:9090/metrics", metrics: ["predis_.*"],
-        tls_ca_cert: "/ca.crt"}]}' >"$home/openmetrics.yaml"
-    docker start datadog 2>/dev/null || docker run --name datadog --detach --restart unless-stopped --network host \
-        --env-file "$home/datadog.env" --env "DD_HOSTNAME=$PREDIS_NAME" --volume "$home/certs/ca.crt:/ca.crt:ro" \
-        --volume "$home/openmetrics.yaml:/etc/datadog-agent/conf.d/openmetrics.d/conf.yaml:ro" gcr.io/datadoghq/agent:7.69.0
+# Installs the service $1, which calls the function $2 once a minute.
+install_loop() {
+    install_service "$1" "while true; do $2; sleep 60; done"
 }

@@ -3,6 +3,7 @@
 //! The instances are in private subnets, so each verifies itself before it signals success to the stack.
 
 use crate::{error::Error, folder::Folder, spec::Spec, tool::Tool};
+use predis_types::TokenDigest;
 use std::{
     thread,
     time::{Duration, Instant},
@@ -11,8 +12,8 @@ use std::{
 /// The stack's parameters that have no default.
 const REQUIRED_PARAMETERS: [&str; 3] = ["VpcId", "SubnetIds", "ClientCidr"];
 
-/// How long the instances may take to apply the settings of the append-only log. Each polls for them once a minute.
-const LOG_SETTINGS_TIMEOUT: Duration = Duration::from_secs(180);
+/// How long the instances may take to apply a new secret, or the settings of the append-only log. Each polls once a minute.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(180);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -100,16 +101,36 @@ pub(crate) fn send_log_settings(folder: &Folder, spec: &Spec, assignments: &[&st
     let ssm =
         |line: &str| aws(folder, spec, &format!("ssm {line} --name /predis/{}/append-log", spec.name()));
     ssm(&format!("put-parameter --type String --overwrite --value {}", assignments.join(",")))?;
-    let began = Instant::now();
-    while began.elapsed() < LOG_SETTINGS_TIMEOUT {
-        thread::sleep(POLL_INTERVAL);
-        if found(ssm("get-parameter"))?.is_none() {
-            return Ok(());
-        }
+    if wait_until(|| Ok(found(ssm("get-parameter"))?.is_none()))? {
+        return Ok(());
     }
     // A request that was reported as failed must not take effect later.
     found(ssm("delete-parameter"))?;
     Err(Error::Failed("no instance applied the settings: see journalctl --unit predis-append-log".to_owned()))
+}
+
+/// Waits until `cloud/auto-scaling.sh` on an instance reports that the cluster accepts this admin token.
+pub(crate) fn wait_for_tokens(folder: &Folder, spec: &Spec, admin_token: &str) -> Result<(), Error> {
+    let digest = TokenDigest::of(admin_token.as_bytes()).to_string();
+    let line = format!("ssm get-parameter --name /predis/{}/tokens --query Parameter.Value", spec.name());
+    if wait_until(|| Ok(found(aws(folder, spec, &line))?.as_ref() == Some(&digest)))? {
+        return Ok(());
+    }
+    Err(Error::Failed(
+        "no instance applied the new tokens: see journalctl --unit predis-maintain, and run this command again".to_owned(),
+    ))
+}
+
+/// Returns false if the instances have not done it in time.
+fn wait_until(is_done: impl Fn() -> Result<bool, Error>) -> Result<bool, Error> {
+    let began = Instant::now();
+    while began.elapsed() < APPLY_TIMEOUT {
+        thread::sleep(POLL_INTERVAL);
+        if is_done()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn remove_stack(folder: &Folder, spec: &Spec) -> Result<(), Error> {
@@ -119,6 +140,7 @@ fn remove_stack(folder: &Folder, spec: &Spec) -> Result<(), Error> {
     if !spec.append_log.is_unused() {
         aws(format!("ssm delete-parameter --name /predis/{name}/append-log"))?;
     }
+    aws(format!("ssm delete-parameter --name /predis/{name}/tokens"))?;
     aws(format!("ssm delete-parameter --name /predis/{name}/founder"))
 }
 

@@ -79,7 +79,7 @@ const CONTROLS: [Control; 13] = [
         name: "Certificates are valid for at least 30 more days",
         clauses: ["", "", "CC6.7", "4.2.1"],
         look: certified,
-        remedy: "predis deploy --rotate, or predis certs issue member and predis reload",
+        remedy: "predis deploy --rotate, or predis certs issue member",
     },
     Control {
         name: "Authentication is required",

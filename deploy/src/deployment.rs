@@ -118,6 +118,10 @@ impl<'a> Deployment<'a> {
         } else if run.spec.kind == Kind::Aws && !run.options.no_start {
             (run.options.log)("updating the CloudFormation stack; this takes several minutes");
             run.checks.push(format!("stack: complete, at {}", aws::apply(folder, &run.spec)?));
+            if run.secrets.is_rotating() {
+                (run.options.log)("waiting for an instance to apply the new tokens");
+                aws::wait_for_tokens(folder, &run.spec, &run.secrets.tokens.of("admin")?.token)?;
+            }
             run.confirm_tokens()?;
             if !run.spec.append_log.is_unused() {
                 run.configure_append_log_on_aws()?;
@@ -125,6 +129,11 @@ impl<'a> Deployment<'a> {
         } else if run.spec.append_log.is_pending() {
             (run.options.log)(
                 "note: --appendonly and --appendfsync take effect in the next run without --no-start",
+            );
+        }
+        if run.spec.kind == Kind::Terraform && run.options.rotate {
+            (run.options.log)(
+                "note: the new certificate and tokens take effect when you store secret.json in the secret manager",
             );
         }
         Ok(run)
@@ -202,7 +211,9 @@ impl<'a> Deployment<'a> {
     pub(crate) fn write(&mut self) -> Result<(), Error> {
         for file in render(&self.spec, &self.secrets)? {
             // Running programs read the token files, so these change only after the cluster has the new tokens.
-            let is_premature = file.path.starts_with("tokens/") && self.secrets.is_rotating();
+            let is_premature = file.path.starts_with("tokens/")
+                && self.secrets.is_rotating()
+                && self.spec.kind != Kind::Terraform;
             if !is_premature && self.folder.write(&file)? {
                 self.changed.insert(file.path);
             }
@@ -224,11 +235,6 @@ fn prepare_secrets(
     spec: &Spec,
     options: &Options<'_>,
 ) -> Result<Secrets, Error> {
-    if options.rotate && spec.kind == Kind::Terraform {
-        return Err(Error::Refused(
-            "--rotate is not supported for Terraform deployments: use predis ctl users rotate".to_owned(),
-        ));
-    }
     let mint = options.mint;
     let mut secrets = match before {
         None => Secrets::generate(spec, mint)?,
@@ -242,7 +248,14 @@ fn prepare_secrets(
                 secrets.server = mint.member(&secrets.authority, hosts)?;
             }
             if options.rotate {
-                secrets.rotate(mint)?;
+                // This program never learns whether a Terraform cluster has the last tokens. Its machines know which they have.
+                if spec.kind == Kind::Terraform {
+                    secrets.confirm_tokens();
+                }
+                secrets.rotate(mint, options.overlap)?;
+            }
+            if matches!(spec.kind, Kind::Aws | Kind::Terraform) {
+                secrets.load_console_files(folder)?;
             }
             secrets
         }

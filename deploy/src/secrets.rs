@@ -3,11 +3,11 @@
 use crate::{
     error::Error,
     folder::Folder,
-    render::SIGNING_KEY,
+    render::{SIGNING_KEY, docker::CONSOLE_FOLDER},
     spec::{Spec, Word},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs, time::Duration};
 
 /// The user that the trainer runs as. Adding, testing and promoting models all need the admin role.
 const TRAINER: &str = "trainer";
@@ -59,6 +59,9 @@ pub(crate) struct Token {
     /// The token that this one replaces, until the cluster is known to have the new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<String>,
+    /// How long `previous` stays valid, in seconds, for cloud machines that complete the rotation by themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) overlap_s: Option<u64>,
     /// Whether the user was added to an existing folder, and the cluster is not yet known to have its token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_new: bool,
@@ -73,6 +76,7 @@ impl Token {
             role: role.to_owned(),
             token: mint.token()?,
             previous: None,
+            overlap_s: None,
             is_new: false,
             model_signer: None,
         })
@@ -124,6 +128,8 @@ pub struct Secrets {
     pub(crate) signing_key: String,
     pub(crate) grafana_password: String,
     pub(crate) datadog_key: Option<String>,
+    /// The console's files for cloud machines, by name. They may contain the keys of exporters.
+    pub(crate) console_files: BTreeMap<String, String>,
 }
 
 /// Returns [`MASK`] for every secret.
@@ -175,6 +181,7 @@ impl Secrets {
             signing_key: mint.signing_key()?,
             grafana_password: mint.token()?,
             datadog_key: None,
+            console_files: BTreeMap::new(),
         };
         secrets.complete_trainer(mint)?;
         Ok(secrets)
@@ -199,9 +206,35 @@ impl Secrets {
             grafana_password: variable("GRAFANA_PASSWORD=")
                 .ok_or_else(|| Error::at(&folder.path(".env"), "has no GRAFANA_PASSWORD"))?,
             datadog_key: variable("DD_API_KEY="),
+            console_files: BTreeMap::new(),
         };
         secrets.complete_trainer(mint).map_err(|error| Error::at(&folder.path(SIGNING_KEY), error))?;
         Ok(secrets)
+    }
+
+    /// Reads the files in the console's folder, except for hidden ones and editors' backups.
+    pub(crate) fn load_console_files(&mut self, folder: &Folder) -> Result<(), Error> {
+        if !folder.has(CONSOLE_FOLDER)? {
+            return Ok(());
+        }
+        let directory = folder.path(CONSOLE_FOLDER);
+        for entry in fs::read_dir(&directory).map_err(|error| Error::at(&directory, error))? {
+            let path = entry.map_err(|error| Error::at(&directory, error))?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name.starts_with('.') || name.ends_with('~') {
+                continue;
+            }
+            if name.starts_with('-') || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+            {
+                return Err(Error::at(
+                    &path,
+                    "the name may contain only letters, digits and the characters . _ -",
+                ));
+            }
+            let text = folder.read(&format!("{CONSOLE_FOLDER}/{name}"))?;
+            self.console_files.insert(name.into_owned(), text.trim_end().to_owned());
+        }
+        Ok(())
     }
 
     /// Adds the trainer's user if it is missing, and records the public half of the signing key with it.
@@ -219,9 +252,10 @@ impl Secrets {
     /// Replaces the tokens and the Grafana password. A token that the cluster may not have yet is kept.
     ///
     /// The signing key is kept too, because the models in production are signed with it.
-    pub(crate) fn rotate(&mut self, mint: &dyn Mint) -> Result<(), Error> {
+    pub(crate) fn rotate(&mut self, mint: &dyn Mint, overlap: Duration) -> Result<(), Error> {
         for user in self.tokens.0.values_mut().filter(|user| user.previous.is_none()) {
             user.previous = Some(std::mem::replace(&mut user.token, mint.token()?));
+            user.overlap_s = Some(overlap.as_secs());
         }
         self.grafana_password = mint.token()?;
         Ok(())
@@ -236,6 +270,7 @@ impl Secrets {
     pub(crate) fn confirm_tokens(&mut self) {
         for user in self.tokens.0.values_mut() {
             user.previous = None;
+            user.overlap_s = None;
             user.is_new = false;
         }
     }

@@ -384,7 +384,13 @@ impl Spec {
                 .flat_map(|group| (1..=self.nodes).map(move |number| format!("{group}-{number}")))
                 .collect(),
             (Kind::Kubernetes, _) => {
-                ["*.predis-nodes", "predis"].map(|host| format!("{host}.{}.svc", self.name())).to_vec()
+                let namespace = self.name();
+                let domains =
+                    [namespace.clone(), format!("{namespace}.svc"), format!("{namespace}.svc.cluster.local")];
+                let qualified = ["*.predis-nodes", "predis", "predis-nodes"]
+                    .into_iter()
+                    .flat_map(|host| domains.iter().map(move |domain| format!("{host}.{domain}")));
+                qualified.chain(["predis", "predis-nodes"].map(str::to_owned)).collect()
             }
             (Kind::Aws, Some(region)) => vec![
                 format!("*.{region}.compute.internal"),

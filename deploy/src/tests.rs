@@ -47,7 +47,8 @@ proptest! {
             let files = render(&spec, &Secrets::masked(&spec).unwrap()).unwrap();
             prop_assert!(files.iter().all(|file| !file.path.contains("qq")));
             let texts = files.iter().filter(|file| ![".env", "ONBOARDING.md"].contains(&&*file.path));
-            let joined: String = texts.map(|file| file.text.replace("\\\n", "") + "\n").collect();
+            // An escaped quote neither begins nor ends a string.
+            let joined: String = texts.map(|file| file.text.replace("\\\n", "").replace("\\\"", "") + "\n").collect();
             for line in joined.lines() {
                 prop_assert!(line.split('"').step_by(2).all(|outside| !outside.contains("qq")), "{}", line);
             }
@@ -186,6 +187,36 @@ fn secrets_are_private_and_a_second_run_writes_only_what_differs() {
 }
 
 #[test]
+fn each_rotation_of_a_terraform_deployment_renews_its_secret() {
+    let fixture = Fixture::new();
+    let spec = Spec::new("acme-corp".parse().unwrap(), Kind::Terraform);
+    fixture.deploy(&spec, false);
+    for _ in 0..2 {
+        let old = fixture.read_json("secret.json");
+        fixture.deploy(&spec, true);
+        let new = fixture.read_json("secret.json");
+        assert_ne!(new["certs"]["server.key"], old["certs"]["server.key"]);
+        assert_eq!(new["tokens"]["admin"]["previous"], old["tokens"]["admin"]["token"]);
+        assert_eq!(new["tokens"]["admin"]["overlap_s"], 0);
+        assert_eq!(new["tokens"]["app"]["token"], fixture.read("tokens/app.token").trim());
+        assert_eq!(fixture.deploy(&spec, false), [].into());
+    }
+}
+
+#[test]
+fn the_consoles_files_reach_cloud_machines_in_the_secret() {
+    let fixture = Fixture::new();
+    let spec = Spec::new("acme-corp".parse().unwrap(), Kind::Terraform);
+    fixture.deploy(&spec, false);
+    for (name, text) in [("ops.toml", "export = []\n"), ("newrelic.key", "key\n"), (".ops.toml.swp", "")] {
+        fs::write(fixture.folder.path("console").join(name), text).unwrap();
+    }
+    assert_eq!(fixture.deploy(&spec, false), ["secret.json".to_owned()].into());
+    let expected = serde_json::json!({"ops.toml": "export = []", "newrelic.key": "key"});
+    assert_eq!(fixture.read_json("secret.json")["console"], expected);
+}
+
+#[test]
 fn a_folder_of_release_0_1_gets_a_trainer_and_a_certificate_with_the_node_names() {
     let fixture = Fixture::new();
     fixture.deploy(&docker_spec(), false);
@@ -287,7 +318,7 @@ fn only_a_stack_that_uses_the_log_polls_for_its_settings() {
     let spec = spec("acme", Kind::Aws, Monitoring::None, &"a/b".parse().unwrap());
     assert!(!rendered(&spec, "cloudformation.yaml").contains("append-log"));
     let template = rendered(&with_appendonly(spec, true), "cloudformation.yaml");
-    for part in ["parameter/predis/acme-predis/append-log", "enable --now predis-append-log"] {
+    for part in ["parameter/predis/acme-predis/append-log", "install_loop predis-append-log"] {
         assert!(template.contains(part), "{part}");
     }
 }

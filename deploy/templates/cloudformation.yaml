@@ -5,7 +5,7 @@
 {% set machine_image = "GpuMachineImage" if blue.gpu else "MachineImage" %}
 {% set path = blue.image | split("/") | list %}
 {% set host = path[0] | split(".") | list %}
-{# A terminating instance first leaves the cluster, and then stops its node. AWS waits for at most two hours. #}
+{# A terminating instance first leaves the cluster, and then stops its node. AWS waits for at most two hours between heartbeats. #}
 {% set leave_s = [960 + blue.stop_timeout_s, 7080] | min %}
 {% set heartbeat_s = [leave_s + blue.stop_timeout_s + 120, 7200] | min %}
 AWSTemplateFormatVersion: "2010-09-09"
@@ -69,6 +69,19 @@ Resources:
                 Action: ["ssm:PutParameter", "ssm:GetParameter"]
                 Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:\
                   parameter/predis/{{ name }}/founder"
+              - Effect: Allow
+                Action: "ssm:PutParameter"
+                Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:\
+                  parameter/predis/{{ name }}/tokens"
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt Logs.Arn}
+              - Effect: Allow
+                Action: "cloudwatch:PutMetricData"
+                Resource: "*"
+                Condition: {StringEquals: {"cloudwatch:namespace": Predis}}
+              - Effect: Allow
+                Action: "cloudwatch:PutMetricAlarm"
+                Resource: !Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:\
+                  alarm:predis-incidents*"
               {% if log_script %}
               - Effect: Allow
                 Action: ["ssm:GetParameters", "ssm:DeleteParameter"]
@@ -76,7 +89,7 @@ Resources:
                   parameter/predis/{{ name }}/append-log"
               {% endif %}
               - Effect: Allow
-                Action: autoscaling:CompleteLifecycleAction
+                Action: ["autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"]
                 Resource: !Sub "arn:${AWS::Partition}:autoscaling:${AWS::Region}:${AWS::AccountId}:\
                   autoScalingGroup:*:autoScalingGroupName/{{ name }}"
               - {Effect: Allow, Action: "cloudformation:SignalResource", Resource: !Ref "AWS::StackId"}
@@ -90,6 +103,19 @@ Resources:
               - Effect: Allow
                 Action: ["ec2:DescribeInstances", "autoscaling:DescribeAutoScalingGroups", "ecr:GetAuthorizationToken"]
                 Resource: "*"
+              # Session Manager gives operators a shell, and a tunnel to the console.
+              - Effect: Allow
+                Action: ["ssm:UpdateInstanceInformation", "ssmmessages:CreateControlChannel", "ssmmessages:CreateDataChannel",
+                  "ssmmessages:OpenControlChannel", "ssmmessages:OpenDataChannel"]
+                Resource: "*"
+  Logs:
+    Type: AWS::Logs::LogGroup
+    Metadata:
+      checkov:
+        skip: [{id: CKV_AWS_158, comment: CloudWatch's own keys encrypt the logs}]
+    Properties:
+      LogGroupName: "/predis/{{ name }}"
+      RetentionInDays: 30
   Profile:
     Type: AWS::IAM::InstanceProfile
     Properties:
@@ -110,9 +136,10 @@ Resources:
         UserData:
           Fn::Base64: |
             #!/bin/bash
-            # This digest replaces the instances when a certificate, a key or the Datadog site changes: {{ secret_sha256 }}
+            # This digest replaces the instances when a key or the Datadog site changes: {{ secret_sha256 }}
             export STACK="{{ name }}" IMAGE="{{ blue.image }}" AWS_DEFAULT_REGION="{{ spec.region }}"
             export STOP_SECONDS="{{ blue.stop_timeout_s }}" LEAVE_SECONDS="{{ leave_s }}"
+            export LOG_GROUP="/predis/{{ name }}" CLOUDWATCH_REGION="{{ spec.region }}"
             {% if spec.placement == "colocated" %}
             export PREDIS_PLACEMENT="colocated"
             {% endif %}
@@ -120,6 +147,7 @@ Resources:
             export PREDIS_{{ setting | upper }}="{{ value }}"
             {% endfor %}
             {{ node_script | trim | indent(12) }}
+            {{ services_script | trim | indent(12) }}
             {{ aws_script | trim | indent(12) }}
             {% if log_script %}
             {{ log_script | trim | indent(12) }}
@@ -218,6 +246,22 @@ Resources:
       ComparisonOperator: GreaterThanThreshold
       Threshold: 85
       AlarmActions: !If [HasTopic, [!Ref AlarmTopic], []]
+  LeaveFailing:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmDescription: A terminating instance cannot hand over its keys, and keeps serving until AWS ends it
+      Namespace: Predis
+      MetricName: predis.leave_failures
+      Dimensions: [{Name: cluster, Value: "{{ name }}"}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      ComparisonOperator: GreaterThanThreshold
+      Threshold: 0
+      TreatMissingData: notBreaching
+      AlarmActions: !If [HasTopic, [!Ref AlarmTopic], []]
 Outputs:
   Endpoint:
     Value: !GetAtt Balancer.DNSName
+  LogGroup:
+    Value: !Ref Logs

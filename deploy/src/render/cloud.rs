@@ -1,18 +1,43 @@
 //! Renders the files of a deployment on cloud machines: the secret that they read and, for AWS, the stack's template.
 
-use super::{Files, PROMETHEUS, Reader, Texts, sha256};
+use super::{DEFAULT_OPS_TOML, Files, PROMETHEUS, Reader, Texts, docker::OPS_TOML, sha256};
 use crate::{
     error::Error,
     spec::{Kind, Monitoring},
 };
 use serde_json::json;
+use std::collections::BTreeMap;
 
 const STACK: Texts = embedded!("templates/": "cloudformation.yaml");
+
+const OPS_TOML_HEADER: &str = "\
+# This file is yours: `predis deploy` never overwrites it. The next run puts all files of this folder into secret.json, from
+# which the machines take them. On AWS, the console exports to CloudWatch unless this file sets `export`.
+";
+
+/// Returns the console's files by name. Its configuration is created if the customer has none yet.
+fn console_files(files: &mut Files<'_>) -> BTreeMap<String, String> {
+    let tags = format!("tags = {{ cluster = \"{}\" }}", files.spec.name());
+    let default = DEFAULT_OPS_TOML.replacen("# tags = { env = \"production\" }", &tags, 1);
+    let default = format!("{OPS_TOML_HEADER}{}", default.trim_end());
+    files.add_editable(OPS_TOML, &default, Reader::Owner);
+    let mut console = files.secrets.console_files.clone();
+    console.entry("ops.toml".to_owned()).or_insert(default);
+    console
+}
+
+/// Removes the comments and the indentation of a script, because EC2 limits the user data to 16 KiB.
+fn compact(script: &str) -> String {
+    let is_needed = |line: &&str| {
+        !line.is_empty() && (!line.starts_with('#') || line.starts_with("# shellcheck disable"))
+    };
+    script.lines().map(str::trim_start).filter(is_needed).collect::<Vec<_>>().join("\n")
+}
 
 pub(super) fn render(files: &mut Files<'_>) -> Result<(), Error> {
     let spec = files.spec;
     let secrets = files.secrets;
-    // `cloud/node.sh` starts the trainer and Datadog's agent only if their keys are present.
+    // `cloud/services.sh` starts the trainer and Datadog's agent only if their keys are present.
     let secret = json!({
         "certs": {
             "ca.crt": secrets.authority.certificate.trim(),
@@ -24,19 +49,20 @@ pub(super) fn render(files: &mut Files<'_>) -> Result<(), Error> {
         "signing_key": spec.trainer.then(|| secrets.signing_key.trim()),
         "datadog_key": secrets.datadog_key,
         "datadog_site": spec.datadog_site,
+        "console": console_files(files),
     });
     files.add("secret.json", &format!("{secret:#}"), Reader::Owner);
     if spec.kind == Kind::Aws {
-        // An instance reads the secret once, so its user data must change whenever it would start something else.
-        let services =
-            json!([secret["certs"], secret["signing_key"], secret["datadog_key"], secret["datadog_site"]]);
+        // A running instance applies new certificates, tokens and console files. Other changes must replace it.
+        let services = json!([secret["signing_key"], secret["datadog_key"], secret["datadog_site"]]);
         files.set("secret_sha256", sha256(&services.to_string()));
-        files.set("node_script", include_str!("../../cloud/node.sh"));
-        files.set("aws_script", include_str!("../../cloud/auto-scaling.sh"));
+        files.set("node_script", compact(include_str!("../../cloud/node.sh")));
+        files.set("services_script", compact(include_str!("../../cloud/services.sh")));
+        files.set("aws_script", compact(include_str!("../../cloud/auto-scaling.sh")));
         // Any change of the user data replaces the instances, so only a deployment that needs this script gets it.
         let log_script =
             if spec.append_log.is_unused() { "" } else { include_str!("../../cloud/append-log.sh") };
-        files.set("log_script", log_script);
+        files.set("log_script", compact(log_script));
         files.add_templates(STACK)?;
         if spec.monitoring == Monitoring::Prometheus {
             files.add_templates(PROMETHEUS)?;
@@ -67,6 +93,21 @@ mod tests {
         for changed in [in_europe, untrained] {
             assert_ne!(text(&changed, "cloudformation.yaml"), text(&spec(), "cloudformation.yaml"));
         }
+    }
+
+    #[test]
+    fn a_new_certificate_replaces_no_instance() {
+        let mut secrets = Secrets::masked(&spec()).unwrap();
+        secrets.server.certificate = "renewed".to_owned();
+        let files = render(&spec(), &secrets).unwrap();
+        let renewed = |path| &files.iter().find(|file| file.path == path).unwrap().text;
+        assert_ne!(*renewed("secret.json"), text(&spec(), "secret.json"));
+        assert_eq!(*renewed("cloudformation.yaml"), text(&spec(), "cloudformation.yaml"));
+    }
+
+    #[test]
+    fn the_consoles_metrics_name_the_cluster() {
+        assert!(text(&spec(), "console/ops.toml").contains("\ntags = { cluster = \"acme-predis\" }\n"));
     }
 
     #[test]

@@ -44,7 +44,7 @@ const DASHBOARD: Texts =
     &[("grafana/dashboards/predis.json", include_str!("../../../ops/monitoring/dashboard.json"))];
 const ALERTS: &str = include_str!("../../../ops/monitoring/alerts.yml");
 
-/// The first line of the last group of [`ALERTS`].
+/// The first line of the trainer's group in [`ALERTS`].
 const TRAINER_ALERTS: &str = "  - name: predis-trainer\n";
 
 /// Who may read a file.
@@ -189,7 +189,8 @@ impl<'a> Files<'a> {
     }
 
     fn add_secrets(&mut self) {
-        let Secrets { authority, server, tokens, signing_key, grafana_password, datadog_key } = self.secrets;
+        let Secrets { authority, server, tokens, signing_key, grafana_password, datadog_key, .. } =
+            self.secrets;
         self.add("authority/ca.key", &authority.key, Reader::Owner);
         self.add("authority/ca.crt", &authority.certificate, Reader::Any);
         self.add("certs/ca.crt", &authority.certificate, Reader::Any);
@@ -230,8 +231,12 @@ pub(crate) fn environment(escape: AutoEscape) -> Environment<'static> {
 }
 
 /// Returns the alert rules. Those of the trainer would take its removal for an outage, so they are removed with it.
-fn alert_rules(spec: &Spec) -> &'static str {
-    ALERTS.split_once(TRAINER_ALERTS).filter(|_| !spec.trainer).map_or(ALERTS, |(others, _)| others)
+fn alert_rules(spec: &Spec) -> String {
+    let Some((before, rest)) = ALERTS.split_once(TRAINER_ALERTS).filter(|_| !spec.trainer) else {
+        return ALERTS.to_owned();
+    };
+    let after = rest.find("\n  - name: ").map_or("", |end| &rest[end + 1..]);
+    format!("{before}{after}")
 }
 
 /// Returns all files of a deployment. `deployment.json` comes last, so a folder that has it is complete.
@@ -243,7 +248,7 @@ pub fn render(spec: &Spec, secrets: &Secrets) -> Result<Vec<File>, Error> {
     files.add_secrets();
     files.add_texts(SHOP);
     if spec.monitoring == Monitoring::Prometheus {
-        files.add("monitoring/alerts.yml", alert_rules(spec), Reader::Any);
+        files.add("monitoring/alerts.yml", &alert_rules(spec), Reader::Any);
         files.add_texts(DASHBOARD);
     }
     match spec.kind {

@@ -43,6 +43,12 @@ variable "repositories" {
   default     = []
 }
 
+variable "log_retention_days" {
+  description = "How long CloudWatch Logs keeps the containers' logs."
+  type        = number
+  default     = 30
+}
+
 locals {
   name  = "${var.cluster.name}-${var.region}"
   nodes = { for name, node in var.cluster.nodes : name => node if node.region == var.region }
@@ -89,6 +95,13 @@ resource "aws_security_group" "nodes" {
   }
 }
 
+resource "aws_cloudwatch_log_group" "nodes" {
+  #checkov:skip=CKV_AWS_158:CloudWatch's own keys encrypt the logs
+  #checkov:skip=CKV_AWS_338:The retention is a variable
+  name              = "/predis/${local.name}"
+  retention_in_days = var.log_retention_days
+}
+
 resource "aws_iam_role" "node" {
   name = local.name
   assume_role_policy = jsonencode({
@@ -107,6 +120,23 @@ resource "aws_iam_role_policy" "node" {
         Effect   = "Allow"
         Action   = ["secretsmanager:GetSecretValue", "ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"]
         Resource = concat([var.secret], var.repositories)
+      },
+      { Effect = "Allow", Action = ["logs:CreateLogStream", "logs:PutLogEvents"], Resource = "${aws_cloudwatch_log_group.nodes.arn}:*" },
+      {
+        Effect    = "Allow"
+        Action    = "cloudwatch:PutMetricData"
+        Resource  = "*"
+        Condition = { StringEquals = { "cloudwatch:namespace" = "Predis" } }
+      },
+      { Effect = "Allow", Action = "cloudwatch:PutMetricAlarm", Resource = "arn:*:cloudwatch:${var.region}:*:alarm:predis-incidents*" },
+      # Session Manager gives operators a shell, and a tunnel to the console.
+      {
+        Effect = "Allow"
+        Action = [
+          "ssm:UpdateInstanceInformation", "ssmmessages:CreateControlChannel", "ssmmessages:CreateDataChannel",
+          "ssmmessages:OpenControlChannel", "ssmmessages:OpenDataChannel",
+        ]
+        Resource = "*"
       },
     ]
   })
@@ -130,7 +160,8 @@ resource "aws_instance" "node" {
   tags                   = { Name = "${var.cluster.name}-${each.key}" }
   user_data              = <<-SCRIPT
     #!/bin/bash
-    install_tools() { dnf install -y docker jq && systemctl enable --now docker; }
+    export LOG_GROUP="${aws_cloudwatch_log_group.nodes.name}" CLOUDWATCH_REGION="${var.region}"
+    install_tools() { dnf install -y docker jq openssl && systemctl enable --now docker; }
     log_in() {
         [[ $IMAGE != *.dkr.ecr.* ]] || aws ecr get-login-password --region "$(cut -d. -f4 <<<"$IMAGE")" |
             docker login --username AWS --password-stdin "$(cut -d/ -f1 <<<"$IMAGE")"

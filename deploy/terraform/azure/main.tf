@@ -43,8 +43,14 @@ variable "resource_group" {
 }
 
 variable "ssh_public_key" {
-  description = "An SSH public key. Azure requires one, although no firewall rule allows SSH."
+  description = "The SSH public key of the user predis. Azure requires one, even without ssh_cidrs."
   type        = string
+}
+
+variable "ssh_cidrs" {
+  description = "Address ranges that may use SSH, for the logs and the console."
+  type        = list(string)
+  default     = []
 }
 
 locals {
@@ -83,6 +89,20 @@ resource "azurerm_network_security_group" "nodes" {
     source_port_range          = "*"
     destination_address_prefix = "*"
     destination_port_ranges    = ["6379-6380", "7379", "9090"]
+  }
+  dynamic "security_rule" {
+    for_each = length(var.ssh_cidrs) > 0 ? [var.ssh_cidrs] : []
+    content {
+      name                       = "ssh"
+      priority                   = 110
+      direction                  = "Inbound"
+      access                     = "Allow"
+      protocol                   = "Tcp"
+      source_address_prefixes    = security_rule.value
+      source_port_range          = "*"
+      destination_address_prefix = "*"
+      destination_port_range     = "22"
+    }
   }
   security_rule {
     name                       = "others"
@@ -129,7 +149,7 @@ resource "azurerm_linux_virtual_machine" "node" {
   network_interface_ids      = [azurerm_network_interface_security_group_association.node[each.key].network_interface_id]
   custom_data = base64encode(<<-SCRIPT
     #!/bin/bash
-    install_tools() { apt-get update && apt-get install -y docker.io jq curl; }
+    install_tools() { apt-get update && apt-get install -y docker.io jq openssl curl; }
     read_secret() {
         curl -fsS -H Metadata:true "http://169.254.169.254/metadata/identity/oauth2/token" \
             --get --data "api-version=2018-02-01&resource=https://vault.azure.net" |

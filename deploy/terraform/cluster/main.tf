@@ -125,6 +125,12 @@ variable "nodes" {
 locals {
   founder = [for name, node in var.nodes : name if node.region == var.home][0]
 
+  # EC2 limits the user data to 16 KiB, so the comments and the indentation are left out.
+  functions = join("\n", [
+    for line in flatten([for name in ["node.sh", "services.sh"] : split("\n", file("${path.module}/../../cloud/${name}"))]) :
+    trimspace(line) if !can(regex("^\\s*(#|$)", line))
+  ])
+
   # Decimal units count as binary ones, which rounds up. A size that cannot be parsed is rejected by the node.
   sizes = [
     for size in [var.memory, var.device_memory] :
@@ -154,7 +160,7 @@ output "cidrs" {
 }
 
 output "nodes" {
-  description = "The nodes with their disk sizes and startup scripts. Each cloud module defines the shell functions install_tools (docker and jq) and read_secret."
+  description = "The nodes with their disk sizes and startup scripts. Each cloud module defines the shell functions install_tools (docker, jq and openssl) and read_secret."
   value = { for name, node in var.nodes : name => merge(node, { disk_gib = node.region == var.witness ? 30 : local.disk_gib, gpu = local.has_gpu[name], script = <<-SCRIPT
     export IMAGE="${var.image}" PREDIS_MEMORY="${var.memory}" PREDIS_ROUND_TRIP_MS="${var.round_trip_ms}"
     export PREDIS_NAME="${name}" PREDIS_ADVERTISE="${node.ip}" PREDIS_REGION="${node.region}" PREDIS_ZONE="${node.zone}"
@@ -165,20 +171,24 @@ output "nodes" {
     export PREDIS_DEVICE="cuda:0" PREDIS_DEVICE_MEMORY="${var.device_memory}" PREDIS_HOST_MEMORY="${var.memory}"
     export PREDIS_MEMORY="${local.memory_mib}mb" PREDIS_UNIXSOCKET="/run/predis/predis.sock"
     %{endif}
-    ${file("${path.module}/../../cloud/node.sh")}
+    ${local.functions}
     if [ -e "$home/started" ]; then exit; fi
     retry install_tools
     if declare -F log_in >/dev/null; then retry log_in; fi
-    retry read_secret | start_node
+    start_node
+    start_services
     %{if name == local.founder && var.round_trip_ms > 0}
-    ctl config set home-region "${var.home}"
-    ctl config set region-copies 1
+    # Only the member that bootstrapped the cluster has the ID 1. Its replacement must not undo a region failover.
+    if ctl whoami && [ "$(retry ctl cluster status --json | jq .answered_by)" = 1 ]; then
+        retry ctl config set home-region "${var.home}"
+        retry ctl config set region-copies 1
+    fi
     %{endif}
     %{if name == local.founder && var.appendfsync != ""}
-    retry ctl config set appendfsync "${var.appendfsync}"
+    if ctl whoami; then retry ctl config set appendfsync "${var.appendfsync}"; fi
     %{endif}
     %{if name == local.founder && var.appendonly != ""}
-    retry ctl config set appendonly "${var.appendonly}"
+    if ctl whoami; then retry ctl config set appendonly "${var.appendonly}"; fi
     %{endif}
     touch "$home/started"
     SCRIPT

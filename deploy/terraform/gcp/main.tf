@@ -42,6 +42,12 @@ variable "network" {
   type        = string
 }
 
+variable "ssh_cidrs" {
+  description = "Address ranges that may use SSH, for the logs and the console. Identity-Aware Proxy uses 35.235.240.0/20."
+  type        = list(string)
+  default     = []
+}
+
 locals {
   name  = "${var.cluster.name}-${var.region}"
   nodes = { for name, node in var.cluster.nodes : name => node if node.region == var.region }
@@ -70,6 +76,19 @@ resource "google_compute_firewall" "nodes" {
   }
 }
 
+resource "google_compute_firewall" "ssh" {
+  count                   = length(var.ssh_cidrs) > 0 ? 1 : 0
+  name                    = "${google_service_account.node.account_id}-ssh"
+  network                 = var.network
+  source_ranges           = var.ssh_cidrs
+  target_service_accounts = [google_service_account.node.email]
+
+  allow {
+    protocol = "tcp"
+    ports    = ["22"]
+  }
+}
+
 resource "google_compute_instance" "node" {
   #checkov:skip=CKV_GCP_38:Google's own keys encrypt the disk
   for_each                = local.nodes
@@ -79,7 +98,7 @@ resource "google_compute_instance" "node" {
   metadata                = { block-project-ssh-keys = true }
   metadata_startup_script = <<-SCRIPT
     #!/bin/bash
-    install_tools() { apt-get update && apt-get install -y docker.io jq; }
+    install_tools() { apt-get update && apt-get install -y docker.io jq openssl; }
     log_in() { [[ $IMAGE != *.pkg.dev/* ]] || gcloud auth configure-docker --quiet "$(cut -d/ -f1 <<<"$IMAGE")"; }
     read_secret() { gcloud secrets versions access latest --secret "${var.secret}"; }
     ${each.value.script}
