@@ -4,7 +4,7 @@ use super::{
     accept_loss::{self, AcceptLossArgs},
     answer::Answer,
     blocked,
-    drain::{self, DrainArgs},
+    drain::{self, DrainArgs, ShrinkArgs},
     events::WatchArgs,
     examples,
     majority::{self, MajorityArgs},
@@ -38,8 +38,15 @@ pub(crate) enum ClusterCommand {
     #[command(after_help = examples::CLUSTER_DRAIN)]
     Drain(DrainArgs),
     /// Move all partitions off a node, then remove it from the cluster and stop its process.
+    ///
+    /// A full cache evicts keys to make room. If other keys would not fit on the remaining nodes, the leave is refused.
     #[command(after_help = examples::CLUSTER_LEAVE)]
     Leave(DrainArgs),
+    /// Let all nodes leave except the named ones.
+    ///
+    /// If the cluster refuses one of the leaves, all nodes stay. If no node has to leave, nothing happens.
+    #[command(after_help = examples::CLUSTER_SHRINK)]
+    Shrink(ShrinkArgs),
     /// Let a node hold partitions again: cancel a drain or leave, or end a quarantine after repeated crashes.
     Activate {
         /// The node's name or ID.
@@ -87,6 +94,7 @@ pub(crate) async fn run(session: &Session, command: &ClusterCommand) -> Result<O
         ClusterCommand::Wait(args) => wait::run(session, args).await?,
         ClusterCommand::Drain(args) => drain::run(session, args, Mode::Draining).await?,
         ClusterCommand::Leave(args) => drain::run(session, args, Mode::Leaving).await?,
+        ClusterCommand::Shrink(args) => drain::shrink(session, args).await?,
         ClusterCommand::Activate { node } => {
             let (node, _) = session.node(node).await?;
             set_mode(session, node.id, Mode::Active, false).await?;

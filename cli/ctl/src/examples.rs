@@ -52,6 +52,11 @@ Examples:
   # Scale down by one node
   predis ctl cluster leave cache-3 --timeout 30m";
 
+pub(crate) const CLUSTER_SHRINK: &str = "\
+Examples:
+  # Scale down to three nodes
+  predis ctl cluster shrink --keep cache-1,cache-2,cache-3";
+
 pub(crate) const CLUSTER_WEIGHT: &str = "\
 Examples:
   # Give a node twice the default share
@@ -247,7 +252,19 @@ Examples:
 pub(crate) const BACKUP_CREATE: &str = "\
 Examples:
   # Back up the whole cluster
-  predis ctl backup create --to backups/monday";
+  predis ctl backup create --to backups/monday
+
+  # Back up to a bucket, with the credentials in the provider's usual variables
+  predis ctl backup create --to s3://acme-backups/monday";
+
+pub(crate) const BACKUP_SCHEDULE: &str = "\
+Examples:
+  # Back up every six hours, and keep a week of backups
+  predis ctl backup schedule --to s3://acme-backups/cache --every 6h --keep 28
+
+  # List them, and restore the newest into a new cluster
+  predis ctl backup list s3://acme-backups/cache
+  predis ctl backup restore --from s3://acme-backups/cache --other-cluster";
 
 pub(crate) const BACKUP_RESTORE: &str = "\
 Examples:

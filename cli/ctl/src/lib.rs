@@ -59,6 +59,7 @@ use contexts::ContextsFile;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::logging;
 use predis_cli_common::output;
+use predis_client::ConnectError;
 pub use session::Session;
 use std::sync::Arc;
 pub use target::Target;
@@ -130,7 +131,7 @@ pub fn run(args: &CtlArgs) -> Result<(), Failure> {
         return show(&answer, args.cluster.json);
     }
     if let CtlCommand::Backup(command) = &args.command
-        && let Some(answer) = backup::run_here(command, args.cluster.json)?
+        && let Some(answer) = backup::run_here(command, &args.cluster)?
     {
         return show(&answer, args.cluster.json);
     }
@@ -139,7 +140,16 @@ pub fn run(args: &CtlArgs) -> Result<(), Failure> {
     {
         return show(&answer, args.cluster.json);
     }
-    args.cluster.ask(async |session| ask(session, &args.command).await)
+    match (args.cluster.ask(async |session| ask(session, &args.command).await), &args.command) {
+        (Err(Failure::Failed(error)), CtlCommand::Cluster(cluster::ClusterCommand::Shrink(shrink)))
+            if shrink.skip_if_unreachable
+                && matches!(error.downcast_ref(), Some(ConnectError::Unreachable { .. })) =>
+        {
+            tracing::warn!("{error:#}");
+            show(&drain::shrunk(&[]), args.cluster.json)
+        }
+        (result, _) => result,
+    }
 }
 
 /// Runs a command that needs a node. Returns `None` if the command has printed its own output.

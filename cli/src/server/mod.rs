@@ -16,7 +16,7 @@ pub(crate) use settings::{log_format, profile, tls};
 
 use crate::config::{Flags, Resolved, Sources, Variables};
 use admin_token::AdminTokenError;
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use clap::Args;
 use futures_util::FutureExt;
 use predis_cli_common::failure::Failure;
@@ -79,23 +79,9 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         // From here on SIGHUP ends nothing; one that comes before the node is up is heard when it is.
         let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
         let data_dir = &resolved.file.data_dir;
-        let cuda = device::open(&resolved.file)?;
-        if let Some(orphaned) = Orphaned::find(data_dir, resolved.file.append_log_dir.as_deref()).map_err(data_dir_failure)? {
-            if !sources.bootstrap && resolved.file.join.is_none() {
-                return Err(Failure::usage(anyhow!(
-                    "{} is missing: put it back, or use --join to set the other files aside and join as a new node",
-                    data_dir.join(IDENTITY_FILE).display()
-                )));
-            }
-            orphaned.set_aside().map_err(data_dir_failure)?;
-        }
-        let mut io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
-        log_directory::attach(&mut io, &resolved.file).await.map_err(Failure::failed)?;
-        device::attach(&mut io, &resolved.file, cuda).map_err(Failure::failed)?;
-        let config = config(&resolved, sources.bootstrap)?;
         // Joining may take a while: a signal ends that too.
         let node = tokio::select! {
-            booted = predis_node::boot(config, io) => booted.map_err(boot_failure)?,
+            booted = boot_or_rejoin(&resolved, sources.bootstrap) => booted?,
             signal = signals.next() => {
                 tracing::info!(signal, "stopped before the node was up");
                 return Ok(());
@@ -107,8 +93,49 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         tokio::spawn(allocator::tend(node.status().clone(), began_small));
         tokio::spawn(founding::compare(&node, &resolved));
         let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
-        serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit).await
+        let is_orchestrated = resolved.file.forget_stopped_after > 0;
+        serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit, is_orchestrated)
+            .await
     })
+}
+
+/// Starts the node. One that an orchestrator has scaled away, and now starts again, joins as a new node.
+async fn boot_or_rejoin(resolved: &Resolved, bootstrap: bool) -> Result<Node, Failure> {
+    let file = &resolved.file;
+    match boot(resolved, bootstrap).await? {
+        Err(BootError::Left { node, .. }) if file.forget_stopped_after > 0 && file.join.is_some() => {
+            tracing::info!(%node, "this node is no longer a member: joining as a new one");
+            let identity = file.data_dir.join(IDENTITY_FILE);
+            let removed = std::fs::remove_file(&identity);
+            removed
+                .with_context(|| format!("cannot remove {}", identity.display()))
+                .map_err(Failure::failed)?;
+            boot(resolved, bootstrap).await?
+        }
+        booted => booted,
+    }
+    .map_err(boot_failure)
+}
+
+/// Opens the data directory and the device, and starts the node on them.
+async fn boot(resolved: &Resolved, bootstrap: bool) -> Result<Result<Node, BootError>, Failure> {
+    let data_dir = &resolved.file.data_dir;
+    let cuda = device::open(&resolved.file)?;
+    if let Some(orphaned) =
+        Orphaned::find(data_dir, resolved.file.append_log_dir.as_deref()).map_err(data_dir_failure)?
+    {
+        if !bootstrap && resolved.file.join.is_none() {
+            return Err(Failure::usage(anyhow!(
+                "{} is missing: put it back, or use --join to set the other files aside and join as a new node",
+                data_dir.join(IDENTITY_FILE).display()
+            )));
+        }
+        orphaned.set_aside().map_err(data_dir_failure)?;
+    }
+    let mut io = predis_node::system::open(data_dir).map_err(data_dir_failure)?;
+    log_directory::attach(&mut io, &resolved.file).await.map_err(Failure::failed)?;
+    device::attach(&mut io, &resolved.file, cuda).map_err(Failure::failed)?;
+    Ok(predis_node::boot(config(resolved, bootstrap)?, io).await)
 }
 
 /// Keeps a node running until it ends, or a signal ends it.
@@ -118,6 +145,7 @@ async fn serve(
     mut hangups: Hangups,
     mut reload: Reload,
     drain_limit: Duration,
+    is_orchestrated: bool,
 ) -> Result<(), Failure> {
     let ended = loop {
         tokio::select! {
@@ -129,6 +157,13 @@ async fn serve(
             () = hangups.next() => reload.run(&node),
         }
     };
+    if is_orchestrated && matches!(ended, Some(ExitReason::Left)) {
+        // If the process ended, it would be restarted at once, and would join again.
+        tracing::info!(
+            "this node has left the cluster: waiting to be stopped; a restart makes it a new member"
+        );
+        signals.next().await;
+    }
     shut_down(node, ended, signals, drain_limit).await
 }
 

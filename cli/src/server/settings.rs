@@ -9,6 +9,7 @@ use predis_node::{
     tls::{ClientCertificates, TlsConfig},
 };
 use predis_types::{PartitionCount, parse_size};
+use std::time::Duration;
 
 /// The time constants of a cluster whose members are near each other.
 pub(crate) fn profile() -> Profile {
@@ -84,7 +85,11 @@ pub(super) fn node(file: &File, bootstrap: bool) -> NodeConfig {
         query_buffer_bytes: query_buffer_bytes(file),
         client_memory_limit: client_memory_limit(file),
         exposed: !file.insecure && file.ports().any(|(_, addr)| bind::is_exposed(addr)),
-        profile: profile(),
+        profile: Profile {
+            forget_stopped: (file.forget_stopped_after > 0)
+                .then(|| Duration::from_secs(file.forget_stopped_after.into())),
+            ..profile()
+        },
         access: Default::default(),
         standalone: None,
     }

@@ -10,6 +10,7 @@
 //! or is declared dead. Leases and replicas belong to an incarnation, so that a node which returns is not taken to be up to date.
 
 pub mod agent;
+pub mod full_syncs;
 pub mod links;
 mod profile;
 pub mod redundancy;

@@ -21,6 +21,8 @@ pub struct Profile {
     pub supervise: Duration,
     /// How long a member may be down before another one votes in its place.
     pub replace_voter: Duration,
+    /// How long a member that has stopped cleanly stays one, if the cluster does not need it. `None` means for ever.
+    pub forget_stopped: Option<Duration>,
     /// The longest round trip between members that the timeouts allow for, beyond about a millisecond.
     pub round_trip: Duration,
     /// The timeouts of switchovers.
@@ -42,6 +44,7 @@ impl Profile {
             propose: Duration::from_secs(2),
             supervise: Duration::from_millis(50),
             replace_voter: Duration::from_secs(10),
+            forget_stopped: None,
             round_trip: Duration::ZERO,
             switchover: SwitchoverConfig::default(),
             stream: StreamConfig::default(),

@@ -6,7 +6,8 @@ use predis_leader::{
     members::declared_itself_down,
     regions,
 };
-use predis_meta::{ClusterState, Member, Mode, PartitionState};
+use predis_meta::{ClusterState, Member, Mode, PartitionState, Tenant};
+use predis_policy::PolicyKind;
 use predis_rollout::{Labels, Rollout, members_of};
 use predis_settings::EVICT_FOR_MOVES;
 use predis_types::{Incarnation, NodeId, PartitionId};
@@ -39,8 +40,28 @@ pub fn move_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_
     }
 }
 
-/// Returns which full syncs may evict keys by default. Those that drain a node never do, because an operator can cancel the drain
-/// or add memory first. Those that replace lost replicas may evict even during a drain.
+/// Returns true if a tenant's keys may be evicted so that a node can leave.
+pub fn may_evict_for_leave(state: &ClusterState, tenant: &Tenant) -> bool {
+    let is_allowed = match EVICT_FOR_MOVES.value(state) {
+        "yes" => true,
+        "no" => false,
+        _ => tenant.full_cache,
+    };
+    is_allowed && tenant.settings.policy.parse() != Ok(PolicyKind::Noeviction)
+}
+
+/// Returns the members that would take over the replicas of `node`: the other active ones of its rollout group and its region.
+pub fn successors(state: &ClusterState, node: NodeId) -> Vec<&Member> {
+    let mut others = members_of(state, &Labels::of(state, node).group);
+    let region = state.node(node).map(|member| &member.region);
+    others.retain(|peer| {
+        peer.id != node && peer.is_up() && peer.mode == Mode::Active && Some(&peer.region) == region
+    });
+    others
+}
+
+/// Returns which full syncs may evict keys by default. Those that drain a node never do, because it may return with its memory.
+/// Those that replace lost replicas, or the replicas of a node that leaves, may evict even during a drain.
 fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now_ms: u64) -> MoveEviction {
     let members = || state.nodes().values();
     let is_draining = members().any(|member| {
@@ -63,9 +84,10 @@ fn automatic_eviction(state: &ClusterState, node: NodeId, damping: &Damping, now
     // During a quarantine, a node is assigned more than its share, and gives the surplus back afterwards.
     let is_regaining = || !awaits_quarantined && is_regaining_its_share(state, node);
     let needs_all = !is_draining && (is_rollout_target || is_remote || is_regaining());
+    let is_leaving = |node: &NodeId| state.node(*node).is_some_and(|member| member.mode == Mode::Leaving);
     let wait_us = |partition: &PartitionState| {
         if !is_short(partition) {
-            needs_all.then_some(0)
+            (needs_all || partition.replicas.iter().any(is_leaving)).then_some(0)
         } else if partition.former_replicas.is_disjoint(&restarting) && !awaits_quarantined {
             Some(FAILURE_WAIT_US)
         } else {

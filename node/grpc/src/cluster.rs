@@ -7,18 +7,19 @@ use super::{
     change::Admin,
     codes,
     events::{Watcher, events},
-    full_syncs, gather,
+    gather,
     guard::Permit,
-    majority,
+    leave, majority,
     membership::fetch_leader_report,
     recover, view,
 };
 use futures_util::stream::BoxStream;
+use predis_cluster::full_syncs;
 use predis_leader::{damping::has_failure_history, placement::release_remote, regions};
 use predis_meta::{Action, ClusterState, Member, Mode, Rejected, limits::CHANGES_PER_COMMAND};
 use predis_proto::{
     admin::{
-        AcceptLossReply, AcceptLossRequest, Event, ForgetReply, ForgetRequest, InsightsReply,
+        AcceptLossReply, AcceptLossRequest, Copying, Event, ForgetReply, ForgetRequest, InsightsReply,
         InsightsRequest, MetricsReply, MetricsRequest, RecoverMajorityReply, RecoverMajorityRequest,
         RecoverReply, RecoverRequest, RemediateReply, RemediateRequest, SetModeReply, SetModeRequest,
         SetWeightReply, SetWeightRequest, StatusReply, StatusRequest, WatchRequest, WhoAmIReply,
@@ -27,7 +28,7 @@ use predis_proto::{
     node::HeardReply,
 };
 use predis_types::NodeId;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
@@ -66,7 +67,17 @@ impl cluster_server::Cluster for Cluster {
         let reply = view::reply(shared, &published, &report);
         let mut reply = reply.ok_or_else(|| Status::unavailable("the cluster is not bootstrapped yet"))?;
         if request.get_ref().copying {
-            full_syncs::add_progress(shared, &mut reply).await;
+            for sync in
+                full_syncs::query(&shared.meta, Duration::from_millis(shared.round_trip_ms.into())).await
+            {
+                if let Some(partition) = reply.partitions.get_mut(sync.partition as usize) {
+                    partition.copying.push(Copying {
+                        node_id: sync.node_id,
+                        share: sync.share,
+                        no_room: sync.no_room,
+                    });
+                }
+            }
         }
         Ok(Response::new(reply))
     }
@@ -123,6 +134,11 @@ impl cluster_server::Cluster for Cluster {
         let SetModeRequest { node_id, mode, force } = request.into_inner();
         let node = NodeId(node_id);
         let mode = parse_mode(&mode)?;
+        if mode == Mode::Leaving && !force {
+            let state = self.admin.read_for(&permit).await?.state;
+            ensure_can_drain(&state, find(&state, node)?, mode, force)?;
+            leave::ensure_keys_fit(&self.admin.shared, &state, node).await?;
+        }
         let damping = &self.admin.shared.damping;
         let changed = self.admin.change(&permit, |state, _| {
             let member = find(state, node)?;

@@ -229,13 +229,16 @@ impl Node for Membership {
         let cluster = published.state.cluster().map(|cluster| cluster.id.to_string());
         let cluster = cluster
             .ok_or_else(|| Status::unavailable("this member has not received the cluster metadata yet"))?;
-        let addr = published.addresses.get(&request.get_ref().whose_addr);
+        let wanted = NodeId(request.get_ref().whose_addr);
+        let addr = published.addresses.get(&wanted.0);
         let grpc_addr = addr.cloned().unwrap_or_default();
         Ok(Response::new(IdentifyReply {
             cluster,
             node_id: self.0.node.0,
             grpc_addr,
             process: self.0.announcer.clone(),
+            was_removed: (1..published.state.next_node_id().0).contains(&wanted.0)
+                && published.state.node(wanted).is_none(),
         }))
     }
 

@@ -1,6 +1,6 @@
 //! Queries about the members in the cluster metadata.
 
-use predis_meta::{AuditEntry, ClusterState, Member, Mode, node_actor};
+use predis_meta::{AuditEntry, ClusterState, Member, Mode, PartitionState, node_actor};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -28,6 +28,16 @@ pub fn replacement(state: &ClusterState, member: &Member) -> Option<NodeId> {
 /// Returns true if `node` is the [`replacement`] of one of the `voters`.
 pub fn replaces_voter(state: &ClusterState, voters: &BTreeSet<NodeId>, node: NodeId) -> bool {
     voters.iter().filter_map(|voter| state.node(*voter)).any(|voter| replacement(state, voter) == Some(node))
+}
+
+/// Returns true if `member` has stopped cleanly, and the cluster needs nothing that it may have stored.
+pub fn is_dispensable(state: &ClusterState, member: &Member) -> bool {
+    let is_independent = |partition: &PartitionState| {
+        partition.primary.is_some()
+            && !partition.is_assigned(member.id)
+            && !partition.former_replicas.contains(&member.id)
+    };
+    !member.is_up() && member.stopping && state.partitions().iter().all(is_independent)
 }
 
 /// Returns the members that are up.

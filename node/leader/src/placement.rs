@@ -6,6 +6,8 @@
 //! 2. Once the first target node is in sync, the primary is asked to switch over to it.
 //! 3. Once all target nodes are in sync and one of them is the primary, the old replicas are dropped.
 //!
+//! A node that drains or leaves does not wait for step 1: any target node that is in sync becomes the primary at once.
+//!
 //! If a partition has no primary, an in-sync replica is promoted. If there is none, [`crate::vacancy`] decides.
 //!
 //! If `home-region` is set, all of this applies to that region's members. Every other region gets its own asynchronous replicas.
@@ -146,7 +148,10 @@ fn next_primary(
 ) -> Option<NodeId> {
     let can_take_over = |node: &NodeId| *node != primary && is_in_sync(partition, *node);
     if !has_failing_disk(state, primary) {
-        return target.home.first().copied().filter(can_take_over);
+        // The preferred node's full sync may never fit, and a node that is about to stop must not be a primary.
+        let is_active = state.node(primary).is_some_and(|member| member.mode == Mode::Active);
+        let candidates = if is_active { 1 } else { target.home.len() };
+        return target.home.iter().copied().take(candidates).find(can_take_over);
     }
     // A primary with a failing disk rejects writes, so any healthy in-sync replica will do, even if it is not the preferred one.
     target

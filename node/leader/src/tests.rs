@@ -5,6 +5,7 @@ mod failover;
 mod failure_detector;
 mod rollouts;
 mod standby;
+mod stopping;
 mod vacancy;
 mod voters;
 

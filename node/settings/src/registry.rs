@@ -81,6 +81,9 @@ crate::declare::settings! {
     /// Maximum time in seconds that a stopping node waits for its replicas to be rebuilt on other nodes. With 0 it does not
     /// wait.
     DRAIN_TIMEOUT, File.drain_timeout: u32 = node(Integer(0, 86_400)).default("0").placeholder("SECONDS");
+    /// For nodes that an orchestrator adds and removes: the seconds after which a node that has stopped cleanly is forgotten, unless
+    /// it votes or may have keys that no other node has. If it starts again, it joins as a new node. With 0, no node is forgotten.
+    FORGET_STOPPED_AFTER, File.forget_stopped_after: u32 = node(Integer(0, 31_536_000)).default("0").placeholder("SECONDS");
     /// Memory budget for keys on this node, replicas included, as a size such as 512mb or 8gb. Defaults to at most 75% of the
     /// container's memory limit, or to no limit if there is none or `host_memory` is set.
     MEMORY, File.memory: Option<String> = node(Size(1, u64::MAX)).change(Reload);
@@ -165,7 +168,7 @@ crate::declare::settings! {
         .standalone_flag();
     /// At bootstrap, with --require-auth: SHA-256 digest of an existing token for the user `admin`. By default a new token is
     /// generated.
-    ADMIN_SHA256, File.admin_sha256: Option<String> = cluster(Digest).change(Bootstrap);
+    ADMIN_SHA256, File.admin_sha256: Option<String> = cluster(Digest).change(Bootstrap).standalone_flag();
     /// File with users and their ACL rules, in Redis's format. It is read at the start and by ACL LOAD, and written by ACL SAVE.
     ACLFILE, File.aclfile: Option<PathBuf> = node(Path).named("aclfile").config(ReadOnly).conf(Conf::Process);
     /// Allow listening on non-loopback addresses without TLS and authentication. Use it only on a trusted network.
@@ -238,7 +241,7 @@ crate::declare::settings! {
         .named("copy-rate")
         .default("none")
         .ctl("none or a size of at least 64kb, such as 50mb");
-    /// Whether keys are evicted to make room for a new replica; auto evicts only in a full cache, and never for a drain.
+    /// Whether keys are evicted to make room for a new replica; auto evicts only in a full cache, and for a leave but never for a drain.
     EVICT_FOR_MOVES =
         cluster(Choice(&["auto", "yes", "no"])).named("evict-for-moves").default("auto").ctl("auto, yes or no");
     /// The region that holds the primaries and the in-sync replicas; none allows any region.

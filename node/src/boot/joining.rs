@@ -9,6 +9,7 @@ use crate::{
 use predis_grpc::{is_empty_node, is_permanent_error, join_request, join_through, serve_empty};
 use predis_io::{Disk, SharedListener};
 use predis_meta::Addresses;
+use predis_proto::node::IdentifyReply;
 use predis_raft::{CallError, Channels, Generation, is_raft_state_intact};
 use predis_settings::MAX_ROUND_TRIP_MS;
 use predis_types::{ClusterId, NodeId};
@@ -67,16 +68,22 @@ async fn check_existing(
         Start::Resume | Start::Bootstrap(_) => {}
         Start::Join(seeds) | Start::JoinOrBootstrap(seeds, _) => {
             // An unreachable seed does not prevent the start.
-            let replies = query_clusters(seeds, addrs, channels).await.into_iter();
-            let mut clusters = replies.filter_map(|(addr, reply)| Some((addr, reply.ok()?)));
-            if let Some((addr, theirs)) = clusters.find(|(_, theirs)| *theirs != identity.cluster.to_string())
-            {
-                return Err(BootError::OtherCluster {
-                    addr,
-                    theirs,
-                    node: identity.node,
-                    ours: identity.cluster,
-                });
+            let Identity { node, cluster, .. } = identity;
+            for (addr, reply) in query_seeds(seeds, Some(node), addrs, channels).await {
+                match reply {
+                    Ok(reply) if reply.cluster != cluster.to_string() => {
+                        return Err(BootError::OtherCluster {
+                            addr,
+                            theirs: reply.cluster,
+                            node,
+                            ours: cluster,
+                        });
+                    }
+                    Ok(reply) if reply.was_removed && config.profile.forget_stopped.is_some() => {
+                        return Err(BootError::Left { node, cluster });
+                    }
+                    _ => {}
+                }
             }
         }
     }
@@ -166,7 +173,7 @@ async fn are_all_empty(seeds: &[String], own: &Addresses, channels: &Channels) -
     let mut peers = EmptyPeers::new(seeds.iter().filter(|addr| **addr != own.grpc).cloned());
     loop {
         let mut errors = Vec::new();
-        for (addr, reply) in query_clusters(seeds, own, channels).await {
+        for (addr, reply) in query_seeds(seeds, None, own, channels).await {
             match reply {
                 Ok(_) => return false,
                 Err(error) if is_empty_node(&error) => peers.record_empty(&addr),
@@ -180,15 +187,15 @@ async fn are_all_empty(seeds: &[String], own: &Addresses, channels: &Channels) -
     }
 }
 
-/// Asks each seed for its cluster id. The node's own address may be a seed, and is skipped.
-async fn query_clusters(
+/// Asks each seed for its cluster id, and about `member`. The node's own address may be a seed, and is skipped.
+async fn query_seeds(
     seeds: &[String],
+    member: Option<NodeId>,
     own: &Addresses,
     channels: &Channels,
-) -> Vec<(String, Result<String, CallError>)> {
+) -> Vec<(String, Result<IdentifyReply, CallError>)> {
     let queries = seeds.iter().filter(|addr| **addr != own.grpc).map(|addr| async move {
-        let reply = predis_grpc::identify(channels, addr, None, JOIN_CALL_TIMEOUT).await;
-        (addr.clone(), reply.map(|reply| reply.cluster))
+        (addr.clone(), predis_grpc::identify(channels, addr, member, JOIN_CALL_TIMEOUT).await)
     });
     futures_util::future::join_all(queries).await
 }

@@ -14,7 +14,7 @@ use predis_tls::Tls;
 use predis_types::{NodeId, lock};
 use std::sync::{
     Arc, Mutex, OnceLock,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 /// A node's status for the lifetime of its process, from which health checks and metrics are derived.
@@ -36,6 +36,8 @@ pub struct Status {
     pub(crate) continued_counters: Mutex<metrics::ContinuedCounters>,
     /// The ids of the node's directories, which the program sets after the boot.
     pub directories: OnceLock<Vec<String>>,
+    /// The number of leaves that this node has refused, because the keys would not have fitted on the other nodes.
+    pub refused_leaves: AtomicU64,
     phase: Mutex<&'static str>,
     retiring: AtomicBool,
     startup: Mutex<readiness::Startup>,
@@ -62,6 +64,7 @@ impl Status {
             latest: Arc::default(),
             handover: Arc::default(),
             gate_log: Arc::default(),
+            refused_leaves: AtomicU64::new(0),
             continued_counters: Mutex::default(),
             startup: Mutex::default(),
             serving_startup: Mutex::default(),

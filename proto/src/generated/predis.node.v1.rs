@@ -17,6 +17,9 @@ pub struct IdentifyReply {
     /// The name, unique to this process, under which it registers with the cluster. Empty in releases that do not send it.
     #[prost(string, tag = "4")]
     pub process: ::prost::alloc::string::String,
+    /// Whether the requested member has left the cluster or was forgotten.
+    #[prost(bool, tag = "5")]
+    pub was_removed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
@@ -305,6 +308,12 @@ pub struct TenantUtilization {
     /// The memory that the tenant uses, in thousandths of what it may use. 0 if there is no limit.
     #[prost(uint32, tag = "2")]
     pub permille: u32,
+    /// The memory of the tenant's keys on this node, including replicas.
+    #[prost(uint64, tag = "3")]
+    pub used_bytes: u64,
+    /// The limit for that. It is 0 if there is none, and in releases that do not send it.
+    #[prost(uint64, tag = "4")]
+    pub budget_bytes: u64,
 }
 /// Generated client implementations.
 pub mod node_client {

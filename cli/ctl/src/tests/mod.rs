@@ -38,6 +38,7 @@ const ROWS: &[Row] = &[
     Row("cluster wait --timeout 5s", &["Cluster/Status"]),
     Row("cluster drain one --force", &["Cluster/Status", "Cluster/SetMode", "Cluster/Watch"]),
     Row("cluster leave one --no-wait", &["Cluster/Status", "Cluster/SetMode"]),
+    Row("cluster shrink --keep one", &["Cluster/Status"]),
     Row("cluster activate 1", &["Cluster/Status", "Cluster/SetMode"]),
     Row("cluster weight one 50", &["Cluster/Status", "Cluster/SetWeight"]),
     Row("cluster forget one", &["Cluster/Status", "Cluster/Forget"]),
@@ -166,7 +167,8 @@ fn every_method_has_a_command_and_every_command_a_row() {
     assert_eq!(called, described());
     let mut commands = leaves(&Line::command(), "");
     // What is kept here needs no node.
-    let here = ["backup show", "backup verify"];
+    // A schedule never ends, so only tests/backups runs it.
+    let here = ["backup list", "backup schedule", "backup show", "backup verify"];
     commands.retain(|command| !command.starts_with("context ") && !here.contains(&command.as_str()));
     let rows = ROWS.iter().map(|row| {
         let named = commands.iter().filter(|command| row.0.starts_with(command.as_str()));
@@ -217,8 +219,10 @@ fn arguments_that_cannot_be_are_refused_with_the_rule() {
         ("cluster drain one --no-wait --timeout 1s", "cannot be used with"),
         ("cluster wait --timeout soon", "must be a whole number and one of s, m, h, d"),
         ("watch --count 0", "not in 1.."),
-        ("backup create", "--to <DIR>"),
-        ("backup restore", "--from <DIR>"),
+        ("backup create", "--to <DIR|URL>"),
+        ("backup restore", "--from <DIR|URL>"),
+        ("backup schedule --to here --every 0s", "must be at least 1s"),
+        ("backup schedule --to here --keep 0", "would be zero"),
     ] {
         let words = ["ctl"].into_iter().chain(line.split(' '));
         let refused = Line::try_parse_from(words).unwrap_err();

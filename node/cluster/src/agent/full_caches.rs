@@ -47,10 +47,17 @@ pub(super) async fn track_full_caches(node: Arc<NodeState>) -> String {
     }
 }
 
-/// Returns each tenant's memory use on this node, in thousandths of its limit.
+/// Returns each tenant's memory use on this node.
 pub fn utilization(node: &NodeState) -> UtilizationReply {
-    let of =
-        |tenant: TenantId| TenantUtilization { tenant: tenant.0, permille: local_permille(node, tenant) };
+    let of = |tenant: TenantId| {
+        let budget = node.engine.memory.budget(tenant);
+        TenantUtilization {
+            tenant: tenant.0,
+            permille: local_permille(node, tenant),
+            used_bytes: budget.map_or(0, |budget| budget.used_bytes + budget.replica_bytes),
+            budget_bytes: budget.and_then(|budget| budget.total_bytes).unwrap_or(0),
+        }
+    };
     UtilizationReply { tenants: node.engine.memory.tenants().into_iter().map(of).collect() }
 }
 

@@ -72,6 +72,11 @@ impl RaftMembership {
         self.previous_index = None;
     }
 
+    /// Returns true if this leader has seen `node` down for at least `time`.
+    pub(super) fn has_been_down(&self, node: NodeId, time: Duration, now_us: u64) -> bool {
+        self.down_since_us.get(&node).is_some_and(|since_us| now_us >= since_us + time.as_micros() as u64)
+    }
+
     /// Makes at most one change of Raft's membership. The members in `alive` have renewed their leases recently, and `successor` is
     /// about to take over the leadership.
     pub(super) async fn reconcile(

@@ -31,13 +31,13 @@ use predis_io::{Pending, Worker};
 use predis_leader::{
     Settings,
     damping::{Damping, quarantined_nodes},
-    members::is_departing,
+    members::{is_departing, is_dispensable},
     placement::{self, PlacementProgress, Plan, Planner},
     regions,
     succession::{Successor, is_failing_over},
 };
 use predis_meta::{
-    Action, ClusterState, DEPOSE_VERSION, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
+    Action, ClusterState, DEPOSE_VERSION, Member, MetaCommand, PlacementChange, limits::CHANGES_PER_COMMAND,
 };
 use predis_raft::{Leadership, MetaRaft, Published};
 use predis_settings::LOST_AFTER;
@@ -259,7 +259,8 @@ impl Supervisor {
         proposed.is_ok()
     }
 
-    /// Removes leaving members that have neither assigned replicas nor a vote, and the labels of former members.
+    /// Removes the members that are leaving or were scaled away, once they have neither assigned replicas nor a vote. It also
+    /// removes the labels of former members.
     async fn remove_departed(&self) {
         let state = self.meta.published().state;
         if let Some(action) = predis_rollout::Labels::clean_up(&state)
@@ -269,8 +270,16 @@ impl Supervisor {
         }
         let (voters, known) = self.meta.members();
         let leader = self.meta.leadership().leader;
-        let departing = state.nodes().values().filter(|member| is_departing(&state, member));
-        for member in departing {
+        let now_us = self.clock.mono_us();
+        let is_scaled_away = |member: &Member| {
+            self.profile
+                .forget_stopped
+                .is_some_and(|time| self.members.has_been_down(member.id, time, now_us))
+                && is_dispensable(&state, member)
+        };
+        for member in
+            state.nodes().values().filter(|member| is_departing(&state, member) || is_scaled_away(member))
+        {
             // A running node must be a Raft learner, or it would never learn of its removal.
             let can_be_notified = known.contains(&member.id) || !member.is_up();
             if !can_be_notified

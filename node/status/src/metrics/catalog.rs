@@ -81,6 +81,10 @@ catalog! {
     "Cluster" {
         CLUSTER_NODES = Gauge("predis_cluster_nodes", "nodes", ["status"])
             "Members of the cluster by status: up or down.";
+        CLUSTER_NODES_LEAVING = Gauge("predis_cluster_nodes_leaving", "nodes", [])
+            "Members that have begun to leave the cluster.";
+        LEAVES_REFUSED_TOTAL = Counter("predis_leaves_refused_total", "requests", [])
+            "Leaves that this node refused, because keys that may not be evicted would not fit on the other nodes.";
         CLUSTER_PARTITIONS = Gauge("predis_cluster_partitions", "partitions", ["primary"])
             "Partitions that have a primary (yes) and that have none (no).";
         PARTITIONS_AWAITING_RECOVERY = Gauge("predis_partitions_awaiting_recovery", "partitions", [])

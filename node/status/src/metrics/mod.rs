@@ -21,6 +21,7 @@ use page::Page;
 use predis_cluster::{Running, links, redundancy};
 use predis_engine::Budget;
 use predis_leader::regions;
+use predis_meta::Mode;
 use predis_resp::CommandId;
 use predis_server::stats::process;
 use predis_server::stats::{BUCKETS, CrossSlotUsage, Latency, bound_us};
@@ -85,6 +86,9 @@ fn metadata(page: &mut Page, status: &Status) {
         &catalog::CLUSTER_NODES,
         &[(&[("status", "up")][..], up), (&[("status", "down")][..], state.nodes().len() - up)],
     );
+    let leaving = state.nodes().values().filter(|member| member.mode == Mode::Leaving).count();
+    page.family(&catalog::CLUSTER_NODES_LEAVING, &[(&[][..], leaving)]);
+    page.family(&catalog::LEAVES_REFUSED_TOTAL, &[(&[][..], status.refused_leaves.load(Relaxed))]);
     let served = state.partitions().iter().filter(|partition| partition.primary.is_some()).count();
     page.family(
         &catalog::CLUSTER_PARTITIONS,
