@@ -10,6 +10,19 @@ tests:
         eval_time: 25m
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A node is down"}}]
   - interval: 1m
+    input_series:
+      - {series: 'predis_leaves_refused_total', values: 0x10 1x90}
+      - {series: 'predis_cluster_nodes_leaving', values: 0x40 1x60}
+    alert_rule_test:
+      - {alertname: PredisLeaveBlocked, eval_time: 9m}
+      - alertname: PredisLeaveBlocked
+        eval_time: 12m
+        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A node cannot leave, probably because its keys do not fit on the others"}}]
+      - {alertname: PredisLeaveBlocked, eval_time: 60m}
+      - alertname: PredisLeaveBlocked
+        eval_time: 80m
+        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A node cannot leave, probably because its keys do not fit on the others"}}]
+  - interval: 1m
     input_series: [{series: 'predis_cluster_partitions{primary="no"}', values: 0x10 5x40}]
     alert_rule_test:
       - {alertname: PredisPartitionsUnserved, eval_time: 9m}
@@ -317,3 +330,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="PredisConsoleDown", namespace="mixed"}', value: 1}
           - {labels: '{alertname="PredisTrainerDown", namespace="newer"}', value: 1}
+
+  - name: a backup is overdue if it fails, or if its scheduler disappears or never starts
+    interval: 1m
+    input_series:
+      - {series: 'predis_backup_interval_seconds{job="predis-backup", namespace="fine"}', values: 3600x200}
+      - {series: 'predis_backup_last_success_timestamp_seconds{job="predis-backup", namespace="fine"}', values: 0x59 3600x59 7200x80}
+      - {series: 'predis_backup_interval_seconds{job="predis-backup", namespace="failing"}', values: 3600x200}
+      - {series: 'predis_backup_last_success_timestamp_seconds{job="predis-backup", namespace="failing"}', values: 0x200}
+      - {series: 'predis_backup_interval_seconds{job="predis-backup", namespace="gone"}', values: 3600x9 stale}
+      - {series: 'predis_backup_last_success_timestamp_seconds{job="predis-backup", namespace="gone"}', values: 0x9 stale}
+      - {series: 'up{job="predis-backup", namespace="unstarted"}', values: _x80 0x120}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="PredisBackupStale", alertstate="firing"}', eval_time: 100m}
+      - expr: count by (namespace) (ALERTS{alertname="PredisBackupStale", alertstate="firing"})
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{namespace="failing"}', value: 1}
+          - {labels: '{namespace="gone"}', value: 1}
+          - {labels: '{namespace="unstarted"}', value: 1}

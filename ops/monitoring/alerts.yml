@@ -49,6 +49,14 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations: {summary: "A node is down"}
+      - alert: PredisLeaveBlocked
+        expr: >-
+          group by (job, namespace) (
+            increase(predis_leaves_refused_total{job=~".*"}[15m]) > 0
+            or min_over_time(predis_cluster_nodes_leaving{job=~".*"}[30m]) > 0 and predis_cluster_nodes_leaving{job=~".*"} offset 30m > 0
+          )
+        labels: {severity: warning}
+        annotations: {summary: "A node cannot leave, probably because its keys do not fit on the others"}
       - alert: PredisPartitionsUnserved
         expr: max by (job, namespace) (predis_cluster_partitions{job=~".*", primary="no"}) > 0
         for: 30s
@@ -166,3 +174,18 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "No trainer can be scraped: models may be neither retrained nor rolled back"}
+  - name: predis-backup
+    interval: 15s
+    rules:
+      # The last value of a scheduler that has disappeared still counts, because it takes no backups either.
+      - alert: PredisBackupStale
+        expr: >-
+          time() - max by (job, namespace, service) (
+            last_over_time(predis_backup_last_success_timestamp_seconds{job="predis-backup"}[8d])
+          ) > 1.5 * max by (job, namespace, service) (last_over_time(predis_backup_interval_seconds{job="predis-backup"}[8d]))
+          or
+          group by (job, namespace, service) (up{job="predis-backup"})
+          unless on (job, namespace, service) last_over_time(predis_backup_interval_seconds{job="predis-backup"}[8d])
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "A scheduled backup is overdue"}
