@@ -135,6 +135,10 @@ def test_so_does_that_of_an_older_release_through_an_older_member(lab, old_predi
     nodes[0].stop()
     nodes[0].binary = lab.binary
     nodes[0].start()
+    nodes.settle()
+    # Only a primary runs the built-in trainer, and a restart hands that role over.
+    nodes[1].stop()
+    nodes[1].start()
     check_precedence(lab, nodes.settle(), old_predis)
 
 

@@ -163,11 +163,11 @@ def test_a_user_needs_only_info_and_monitor(lab, peer):
 
 
 def test_the_recording_ends_before_it_harms_the_server(lab, peer):
-    spin = "local began = redis.call('time')[1] while redis.call('time')[1] - began < 4 do for _ = 1, 1e6 do end end"
     process = subprocess.Popen([lab.binary, "estimate", address(peer.port), "--max-cpu", "10"], stdout=subprocess.PIPE, text=True)
     lab.cleanup.callback(process.kill)
     wait_until(lambda: has_monitor(peer), "the recording has begun")
-    peer.client.eval(spin, 0)
+    while has_monitor(peer):
+        peer.client.eval("for _ = 1, 1e7 do end", 0)
     assert "which is more than --max-cpu" in finish(process, signal_number=None)
 
     assert "ended early: it was stopped by SIGTSTP" in finish(watch(lab, peer), signal.SIGTSTP)
