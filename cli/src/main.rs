@@ -11,7 +11,6 @@ mod deploy;
 mod doctor;
 mod image;
 mod local;
-mod metrics_port;
 mod ops;
 mod redis_cli;
 mod server;

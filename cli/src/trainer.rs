@@ -1,6 +1,5 @@
 //! `predis trainer`: trains eviction models from a cluster's traffic until it is stopped.
 
-use crate::metrics_port::{MetricsAddress, MetricsPort};
 use clap::Args;
 use predis_cli_common::failure::Failure;
 use predis_cli_common::key_file::KeyArgs;
@@ -12,6 +11,7 @@ use predis_ctl::{
     time::{millis, parse_duration},
 };
 use predis_learn::{Trainer, TrainerSettings};
+use predis_metrics::port::{MetricsAddress, MetricsPort};
 use predis_node::system::SystemClock;
 use predis_replay::LogDirectory;
 use predis_runtime::{allocator, threads};

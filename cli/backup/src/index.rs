@@ -161,6 +161,11 @@ impl Index {
         self.files.iter().any(|file| file.pieces > 0)
     }
 
+    /// Returns false if the cluster was empty and idle during the backup.
+    pub fn has_keys(&self) -> bool {
+        self.files.iter().any(|file| file.paged_keys > 0 || file.changes > 0)
+    }
+
     /// How large its files are together.
     pub fn size_bytes(&self) -> u64 {
         // An index may say anything.

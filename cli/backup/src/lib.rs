@@ -4,8 +4,8 @@
 //! index.json               what cluster, when, tenants, settings; size, SHA-256 and cut of each file
 //! partition-00000.pbk ...  frames: header, pages, changes, trailer        (docs/guides/backup.md)
 //! ```
-//! `frame`, `contents`, `fate` and `index` work on bytes alone; `create` and `open` touch the disk. Does not know how a
-//! cluster is reached, nor what becomes of keys that are read.
+//! `frame`, `contents`, `fate` and `index` work on bytes alone; `create`, `open` and `series` use a directory on disk or in
+//! object storage. Does not know how a cluster is reached, nor what becomes of keys that are read.
 
 mod contents;
 mod create;
@@ -15,6 +15,7 @@ mod frame;
 mod index;
 mod open;
 mod pieces;
+mod series;
 
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ pub use damage::Damage;
 pub use fate::Key;
 pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
+pub use series::{Series, State};
 
 /// The newest version of the format that this program reads. It writes this version only for a backup that an older release would
 /// restore wrongly without a warning: an incomplete one, or one with a tenant that optimises hits.

@@ -11,13 +11,10 @@ use crate::{
     pieces::Pieces,
 };
 use predis_proto::{admin::Placement, replica::effect::Kind as Effect};
+use predis_storage::{Directory, Reader};
 use predis_types::{PartitionId, hex, key_slot};
 use sha2::{Digest, Sha256};
-use std::{
-    fs::File,
-    io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom},
-    path::{Path, PathBuf},
-};
+use std::io::{self, BufReader, ErrorKind, Read};
 
 /// The largest index that is read, in bytes: 16384 partitions and 1024 tenants take less.
 const MAX_INDEX_BYTES: u64 = 64 << 20;
@@ -26,31 +23,53 @@ const MAX_INDEX_BYTES: u64 = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// There is no index.
-    #[error("{} is not a backup, or is an unfinished one: it has no {INDEX}", .0.display())]
-    NotABackup(PathBuf),
+    #[error("{0} is not a backup, or is an unfinished one: it has no {INDEX}")]
+    NotABackup(String),
+    /// The disk or the store fails.
+    #[error("{path} cannot be read: {error}")]
+    Unreadable {
+        /// The index, or a directory.
+        path: String,
+        /// The cause.
+        error: io::Error,
+    },
+    /// An old backup cannot be removed from its series.
+    #[error("cannot remove {path}: {error}")]
+    Undeletable {
+        /// Its directory.
+        path: String,
+        /// The cause.
+        error: io::Error,
+    },
     /// The index cannot be used.
-    #[error("{} {reason}", path.display())]
+    #[error("{path} {reason}")]
     Index {
         /// The index.
-        path: PathBuf,
+        path: String,
         /// Why not.
         reason: String,
     },
     /// A file is not what it should be.
-    #[error("{} {damage}", path.display())]
+    #[error("{path} {damage}")]
     File {
         /// The file.
-        path: PathBuf,
+        path: String,
         /// What is wrong with it.
         damage: Damage,
     },
 }
 
+impl OpenError {
+    pub(crate) fn unreadable(path: &Directory, error: io::Error) -> OpenError {
+        OpenError::Unreadable { path: path.to_string(), error }
+    }
+}
+
 /// A backup whose index was read.
 #[derive(Debug)]
 pub struct Backup {
-    directory: PathBuf,
-    index: Index,
+    pub(crate) directory: Directory,
+    pub(crate) index: Index,
 }
 
 /// A partition's file that was found whole.
@@ -66,23 +85,29 @@ impl Backup {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub fn open(directory: &Path) -> Result<Backup, OpenError> {
+    pub fn open(directory: impl Into<Directory>) -> Result<Backup, OpenError> {
+        let directory = directory.into();
         let path = directory.join(INDEX);
-        let refused = |reason: String| OpenError::Index { path: path.clone(), reason };
-        let file = match File::open(&path) {
+        let refused = |reason: String| OpenError::Index { path: path.to_string(), reason };
+        let file = match directory.open(INDEX, 0) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Err(OpenError::NotABackup(directory.to_owned()));
+                return Err(OpenError::NotABackup(directory.to_string()));
             }
-            opened => opened.map_err(|error| refused(format!("cannot be read: {error}")))?,
+            opened => opened.map_err(|error| OpenError::unreadable(&path, error))?,
         };
         let mut bytes = Vec::new();
         let read = file.take(MAX_INDEX_BYTES + 1).read_to_end(&mut bytes);
-        read.map_err(|error| refused(format!("cannot be read: {error}")))?;
+        read.map_err(|error| OpenError::unreadable(&path, error))?;
         if bytes.len() as u64 > MAX_INDEX_BYTES {
             return Err(refused(format!("is longer than {MAX_INDEX_BYTES} bytes")));
         }
         let index = Index::decode(&bytes).map_err(refused)?;
-        Ok(Backup { directory: directory.to_owned(), index })
+        Ok(Backup { directory, index })
+    }
+
+    /// Returns where it is stored.
+    pub fn directory(&self) -> &Directory {
+        &self.directory
     }
 
     /// What it is of.
@@ -90,8 +115,8 @@ impl Backup {
         &self.index
     }
 
-    fn path(&self, file: &FileEntry) -> PathBuf {
-        self.directory.join(&file.name)
+    fn path(&self, file: &FileEntry) -> String {
+        self.directory.join(&file.name).to_string()
     }
 
     /// Reads a whole file and holds it against the index and its own rules; `read` is told of bytes as they are read.
@@ -100,13 +125,16 @@ impl Backup {
     /// Which file, and what is wrong with it.
     pub fn check(&self, file: &FileEntry, read: impl FnMut(u64)) -> Result<Checked, OpenError> {
         let path = self.path(file);
-        let checked =
-            File::open(&path).map_err(Damage::from).and_then(|open| self.check_file(file, open, read));
+        let checked = self
+            .directory
+            .open(&file.name, 0)
+            .map_err(Damage::from)
+            .and_then(|open| self.check_file(file, open, read));
         checked.map_err(|damage| OpenError::File { path, damage })
     }
 
-    fn check_file(&self, file: &FileEntry, open: File, read: impl FnMut(u64)) -> Result<Checked, Damage> {
-        let (found, expected) = (open.metadata()?.len(), file.size_bytes);
+    fn check_file(&self, file: &FileEntry, open: Reader, read: impl FnMut(u64)) -> Result<Checked, Damage> {
+        let (found, expected) = (open.size_bytes(), file.size_bytes);
         if found != expected {
             return Err(Damage::Size { found, expected });
         }
@@ -168,10 +196,10 @@ impl Backup {
     /// When the file is not what it was when it was checked.
     pub fn keys(&self, checked: Checked) -> Result<Keys, OpenError> {
         let Some(file) = self.index.files.get(usize::from(checked.partition)) else {
-            return Err(OpenError::NotABackup(self.directory.clone()));
+            return Err(OpenError::NotABackup(self.directory.to_string()));
         };
         let path = self.path(file);
-        match Keys::begin(&path, checked.changes_at) {
+        match Keys::begin(&self.directory, &file.name, checked.changes_at) {
             Ok((contents, fates)) => Ok(Keys {
                 path,
                 source: Source::Pages(Box::new(contents), fates),
@@ -186,7 +214,7 @@ impl Backup {
 
 /// A reader whose bytes are hashed and counted on their way.
 struct Hashed<F> {
-    from: File,
+    from: Reader,
     digest: Sha256,
     read: F,
 }
@@ -200,7 +228,7 @@ impl<F: FnMut(u64)> Read for Hashed<F> {
     }
 }
 
-type Open = Contents<BufReader<File>>;
+type Open = Contents<BufReader<Reader>>;
 
 /// Where keys come from.
 enum Source {
@@ -210,7 +238,7 @@ enum Source {
 
 /// The keys of one partition.
 pub struct Keys {
-    path: PathBuf,
+    path: String,
     source: Source,
     page: (u32, std::vec::IntoIter<predis_proto::replica::Effect>),
     pieces: Pieces,
@@ -219,12 +247,10 @@ pub struct Keys {
 
 impl Keys {
     /// Reads what was done while pages were read, and opens the pages.
-    fn begin(path: &Path, changes_at: Option<u64>) -> Result<(Open, Fates), Damage> {
+    fn begin(directory: &Directory, name: &str, changes_at: Option<u64>) -> Result<(Open, Fates), Damage> {
         let mut fates = Fates::default();
         if let Some(at) = changes_at {
-            let mut file = File::open(path)?;
-            file.seek(SeekFrom::Start(at))?;
-            let mut frames = Frames::resume(BufReader::new(file), at);
+            let mut frames = Frames::resume(BufReader::new(directory.open(name, at)?), at);
             loop {
                 match frames.next()? {
                     Some(Frame { kind: Kind::Change, at, payload }) => {
@@ -237,7 +263,7 @@ impl Keys {
                 }
             }
         }
-        Ok((Contents::begin(BufReader::new(File::open(path)?))?, fates))
+        Ok((Contents::begin(BufReader::new(directory.open(name, 0)?))?, fates))
     }
 
     /// Returns true if no further piece can follow for any key before the one that was returned last.

@@ -4,7 +4,7 @@
 
 use crate::{
     answer::Answer,
-    backup::{Members, back_up, check, incomplete, unusable},
+    backup::{Members, back_up, check, incomplete, open},
     conversion,
     session::Session,
     time::now_ms,
@@ -12,10 +12,10 @@ use crate::{
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
 use indicatif::HumanBytes;
-use predis_backup::Backup;
 use predis_cli_common::{failure::Failure, output, runtime, stop::Signals};
 use predis_convert::{Exported, export_tenant};
 use predis_rdb::Dialect;
+use predis_storage::Directory;
 use serde_json::json;
 use std::{
     fs::File,
@@ -36,8 +36,8 @@ pub(crate) struct ExportArgs {
     /// The tenant's name.
     #[arg(long, default_value = "default")]
     tenant: String,
-    /// Read this backup instead of a running cluster.
-    #[arg(long, value_name = "DIR")]
+    /// Read this backup, or this schedule's newest one, instead of a running cluster.
+    #[arg(long, value_name = "DIR|URL")]
     backup: Option<PathBuf>,
     /// The server that is to load the file. It matters only for hashes with expiring fields.
     #[arg(long, value_enum, default_value_t = Reader::Redis)]
@@ -77,7 +77,7 @@ pub(crate) async fn from_cluster(session: &Session, args: &ExportArgs) -> Result
     if !session.json {
         output::say("reading the cluster's partitions");
     }
-    back_up(session, &directory, members, &mut signals).await?;
+    back_up(session, &Directory::from(&directory), members, &mut signals).await?;
     write(&directory, out, args, session.json, &mut signals).await
 }
 
@@ -115,7 +115,7 @@ async fn write(
     as_json: bool,
     signals: &mut Signals,
 ) -> Result<Answer, Failure> {
-    let backup = Backup::open(directory).map_err(unusable)?;
+    let backup = open(directory)?;
     let tenants = &backup.index().tenants;
     let tenant = tenants.iter().find(|tenant| tenant.name == args.tenant).cloned();
     let tenant = tenant.ok_or_else(|| unknown_tenant(args, tenants.iter().map(|tenant| &tenant.name)))?;

@@ -2,7 +2,6 @@
 
 mod series;
 
-use crate::metrics_port::{MetricsAddress, MetricsPort};
 use crate::server::bind;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
@@ -12,6 +11,7 @@ use predis_cli_common::logging;
 use predis_cli_common::output;
 use predis_cli_common::stop::Signals;
 use predis_ctl::{Target, members::ClusterArgs, time::parse_duration};
+use predis_metrics::port::{MetricsAddress, MetricsPort};
 use predis_ops::{Cluster, Config, ConsoleOptions, ConsoleTls, HostName, Ops};
 use predis_runtime::allocator;
 use std::{

@@ -2,11 +2,11 @@
 //!
 //! The node updates a [`Status`] as it starts and stops. The [`http`] port and the admin API read it.
 
-pub mod http;
 mod metrics;
 mod readiness;
 #[cfg(test)]
 mod reference_pages;
 mod status;
 
+pub use predis_metrics::http;
 pub use status::Status;

@@ -1,7 +1,10 @@
-//! A Prometheus recorder that belongs to one component, such as the trainer or the console.
+//! A Prometheus recorder that belongs to one component, such as the trainer or the console, and the HTTP port of any process.
 //!
 //! No recorder is installed globally, because one process may run several components, and several of a kind. Nodes do not use
-//! this crate: they count in place, so that a command costs no lookup.
+//! the recorder: they count in place, so that a command costs no lookup.
+
+pub mod http;
+pub mod port;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -128,13 +128,13 @@ fn one_that_is_given_up_or_unfinished_is_none() {
     assert!(refused.contains("is not a backup, or is an unfinished one: it has no index.json"), "{refused}");
     let refused = create.finish(files, vec![tenant(0, "default", "spread")], BTreeMap::new(), Vec::new(), 20);
     assert!(matches!(refused, Err(CreateError::Tenant(3))));
-    create.give_up();
+    create.give_up().unwrap();
     assert!(!path.exists());
     let create = Create::begin(&path, CLUSTER, PartitionCount::new(2).unwrap(), 10).unwrap();
     let tenants = vec![tenant(0, "default", "spread"), tenant(3, "together", "colocated")];
     let files = vec![write(&create, 0), write(&create, 1)];
     create.finish(files, tenants, BTreeMap::new(), Vec::new(), 20).unwrap();
-    create.give_up();
+    create.give_up().unwrap();
     assert!(!path.exists(), "one that was finished can be given up as well");
     let create = Create::begin(&path, CLUSTER, PartitionCount::new(2).unwrap(), 10).unwrap();
     let mut partition = create.partition(0).unwrap();

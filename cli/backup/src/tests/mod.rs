@@ -4,6 +4,7 @@ mod contents;
 mod directory;
 mod fates;
 mod pieces;
+mod series;
 
 use ::bytes::Bytes;
 use predis_proto::replica::{Change, Effect, Set, effect::Kind};

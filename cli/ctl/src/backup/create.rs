@@ -3,40 +3,47 @@
 //! A partition is retried a few times if its primary changes, or if this command falls too far behind its changes.
 
 use super::{
-    CONCURRENCY, bar, incomplete,
+    CONCURRENCY, bar, incomplete, locate,
     members::{Asked, CallFailure, Members, PAUSE, RETRY_TIMEOUT},
     parents::Parents,
     right::Right,
+    workers::{Workers, blocking},
 };
 use crate::{answer::Answer, session::Session, time::now_ms};
 use anyhow::anyhow;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use indicatif::{HumanBytes, ProgressBar};
-use predis_backup::{Create, CreateError, FileEntry, Index, PartitionFile, Tenant};
+use indicatif::{HumanBytes, ProgressBar, ProgressFinish};
+use predis_backup::{Create, CreateError, FileEntry, Index, Tenant};
 use predis_cli_common::failure::Failure;
 use predis_cli_common::stop::Signals;
 use predis_proto::admin::{
     BackupPart, GetConfigRequest, ReadBackupRequest, ReadIndexesRequest, ReadLibrariesRequest, StatusReply,
     backup_client::BackupClient, config_client::ConfigClient,
 };
+use predis_storage::Directory;
 use predis_types::{ClusterId, PartitionCount};
 use serde_json::json;
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    path::PathBuf,
+    sync::Arc,
 };
-use tokio::time::Instant;
+use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Streaming};
 
 /// The maximum number of times that reading one partition is started.
 const ATTEMPTS: u32 = 5;
 
+/// The number of parts of a partition that wait for its writer.
+const QUEUED_PARTS: usize = 2;
+
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// The backup directory. It must be empty or not exist; missing parent directories are created.
-    #[arg(long, value_name = "DIR")]
+    /// The backup's directory, or an s3://, gs:// or az:// URL. It must be empty or not exist; missing parent directories are
+    /// created.
+    #[arg(long, value_name = "DIR|URL")]
     to: PathBuf,
 }
 
@@ -45,17 +52,13 @@ type Written = (FileEntry, BTreeSet<u32>);
 
 /// Creates a backup, and any missing parent directories.
 pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, Failure> {
+    let directory = locate(&args.to)?;
     let members = Members::find(session).await?;
     let mut signals = Signals::install().map_err(Failure::failed)?;
-    let unmade = |error: std::io::Error| {
-        Failure::failed(anyhow!(
-            "--to: cannot create the parent directories of {}: {error}",
-            args.to.display()
-        ))
-    };
-    let parents = Parents::make(&args.to).map_err(unmade)?;
-    let index = back_up(session, &args.to, members, &mut signals).await.inspect_err(|_| parents.give_up())?;
-    let answer = answer(args, &index);
+    let parents = Parents::of(&directory)?;
+    let index =
+        back_up(session, &directory, members, &mut signals).await.inspect_err(|_| parents.give_up())?;
+    let answer = answer(&directory, &index);
     let Some(lack) = incomplete(&index) else { return Ok(answer) };
     // The other partitions may be all that is left of the data, so the backup is kept.
     crate::show(&answer, session.json)?;
@@ -65,30 +68,64 @@ pub(super) async fn run(session: &Session, args: &CreateArgs) -> Result<Answer, 
 /// Backs the cluster up to `directory`, whose parent must exist. A signal or a failure removes what was written.
 pub(crate) async fn back_up(
     session: &Session,
-    directory: &Path,
+    directory: &Directory,
     members: Members<'_>,
     signals: &mut Signals,
 ) -> Result<Index, Failure> {
     let (cluster, partitions) = identity(&members.status())?;
-    let create = Create::begin(directory, cluster, partitions, now_ms()).map_err(unwritten)?;
-    let right = match Right::take(session, false).await {
-        Ok(right) => right,
-        Err(failure) => {
-            create.give_up();
-            return Err(failure);
+    let workers = Workers::default();
+    let directory = workers.attach(directory);
+    let begin = move || Create::begin(directory, cluster, partitions, now_ms()).map_err(unwritten);
+    let create = tokio::select! {
+        create = workers.run(begin) => Arc::new(create?),
+        signal = signals.next() => {
+            workers.stop().await;
+            return Err(Failure::failed(anyhow!("{signal}: nothing was written")));
         }
     };
-    let template = "{prefix} {bar:30} {pos}/{len} partitions, {msg}";
-    let bar = bar(u64::from(partitions.get()), template, "backup");
-    let making = Making { session, members, create: &create, token: right.token, bar, bytes: Cell::new(0) };
-    let made = tokio::select! {
-        made = making.all(partitions) => made,
-        lost = right.keep() => Err(lost),
-        signal = signals.next() => Err(Failure::failed(anyhow!("{signal}: the partial backup was removed"))),
+    let right = match Right::take(session, false).await {
+        Ok(right) => right,
+        Err(failure) => return Err(abandon(create, &workers, failure).await),
     };
-    making.bar.finish_and_clear();
+    let made = tokio::select! {
+        made = write(session, members, &create, &workers, right.token) => made,
+        lost = right.keep() => Err(lost),
+        signal = signals.next() => Err(Failure::failed(anyhow!(signal))),
+    };
+    let made = match made {
+        Ok(index) => Ok(index),
+        Err(failure) => Err(abandon(create, &workers, failure).await),
+    };
     right.give_back().await;
-    made.inspect_err(|_| create.give_up())
+    made
+}
+
+/// Writes all partitions and then the index. The caller holds the lease, and calls [`abandon`] unless this succeeds.
+pub(super) async fn write(
+    session: &Session,
+    members: Members<'_>,
+    create: &Arc<Create>,
+    workers: &Workers,
+    token: u64,
+) -> Result<Index, Failure> {
+    let (_, partitions) = identity(&members.status())?;
+    let template = "{prefix} {bar:30} {pos}/{len} partitions, {msg}";
+    let bar = bar(u64::from(partitions.get()), template, "backup").with_finish(ProgressFinish::AndClear);
+    Making { session, members, create, workers, token, bar, bytes: Cell::new(0) }.all(partitions).await
+}
+
+/// Stops the writers and removes what they have written. Returns `failure`, with what became of the partial backup.
+pub(super) async fn abandon(create: Arc<Create>, workers: &Workers, failure: Failure) -> Failure {
+    workers.stop().await;
+    let was_begun = create.is_begun();
+    match blocking(move || create.give_up().map_err(Failure::failed)).await {
+        Ok(()) if was_begun => {
+            failure.map_message(|message| format!("{message}: the partial backup was removed"))
+        }
+        Ok(()) => failure,
+        Err(error) => failure
+            .map_message(|message| format!("{message}; the partial backup could not be removed: {error}")),
+    }
 }
 
 /// Returns the cluster's ID and partition count.
@@ -103,7 +140,7 @@ pub(super) fn identity(status: &StatusReply) -> Result<(ClusterId, PartitionCoun
     cluster.zip(partitions).ok_or_else(invalid)
 }
 
-fn unwritten(error: CreateError) -> Failure {
+pub(super) fn unwritten(error: CreateError) -> Failure {
     match error {
         CreateError::NotEmpty { .. } | CreateError::Open { .. } => Failure::usage(anyhow!("--to: {error}")),
         error => Failure::failed(error),
@@ -113,7 +150,8 @@ fn unwritten(error: CreateError) -> Failure {
 struct Making<'a> {
     session: &'a Session,
     members: Members<'a>,
-    create: &'a Create,
+    create: &'a Arc<Create>,
+    workers: &'a Workers,
     token: u64,
     bar: ProgressBar,
     bytes: Cell<u64>,
@@ -141,7 +179,11 @@ impl Making<'_> {
             tenant.search_indexes = search_indexes.remove(id).unwrap_or_default();
         }
         let lost = lost_partitions(&first_status, &last_status, &files);
-        self.create.finish(files, named.into_values().collect(), settings, lost, now_ms()).map_err(unwritten)
+        let create = self.create.clone();
+        let finish = move || {
+            create.finish(files, named.into_values().collect(), settings, lost, now_ms()).map_err(unwritten)
+        };
+        self.workers.run(finish).await
     }
 
     async fn libraries(&self, tenant: u32) -> Result<Vec<String>, Failure> {
@@ -209,41 +251,59 @@ impl Making<'_> {
         let (mut primary, asked) = self.members.primary(id).await?;
         let request = ReadBackupRequest { partition: id, token: self.token, interleave_changes: true };
         let refused = |status| self.members.refused(&asked, &status);
-        let mut parts = primary.read(request).await.map_err(refused)?.into_inner();
+        let parts = primary.read(request).await.map_err(refused)?.into_inner();
         *begun += 1;
-        let file = self.create.partition(partition).map_err(|error| CallFailure::Final(unwritten(error)))?;
-        let written = self.copy(file, &asked, &mut parts).await;
+        let (sender, queue) = mpsc::channel(QUEUED_PARTS);
+        let create = self.create.clone();
+        // Both are awaited, so that the writer has let go of the file before another attempt starts it again.
+        let (received, written) = tokio::join!(
+            self.receive(&asked, parts, sender),
+            self.workers.run(move || write_partition(&create, partition, queue).map_err(unwritten)),
+        );
         *until = Instant::now() + RETRY_TIMEOUT;
-        written
+        let written = written.map_err(CallFailure::Final)?;
+        received?;
+        written.ok_or_else(|| {
+            CallFailure::Retryable(asked.words("the stream ended before the snapshot was complete"))
+        })
     }
 
-    async fn copy(
+    /// Passes a partition's parts to its writer, until either of them ends.
+    async fn receive(
         &self,
-        mut file: PartitionFile,
         asked: &Asked,
-        parts: &mut Streaming<BackupPart>,
-    ) -> Result<Written, CallFailure> {
-        let broken = |error| CallFailure::Final(unwritten(error));
-        loop {
-            let part = parts.message().await.map_err(|status| self.members.refused(asked, &status))?;
-            let ended =
-                || CallFailure::Retryable(asked.words("the stream ended before the snapshot was complete"));
-            let BackupPart { page, changes, cut } = part.ok_or_else(ended)?;
-            let before = file.size_bytes();
-            if !page.is_empty() {
-                file.page(&page).map_err(broken)?;
-            }
-            changes.iter().try_for_each(|change| file.change(change)).map_err(broken)?;
-            self.bytes.set(self.bytes.get() + file.size_bytes() - before);
+        mut parts: Streaming<BackupPart>,
+        writer: mpsc::Sender<BackupPart>,
+    ) -> Result<(), CallFailure> {
+        while let Some(part) = parts.message().await.map_err(|status| self.members.refused(asked, &status))? {
+            self.bytes.set(self.bytes.get() + part.page.len() as u64);
             self.bar.set_message(HumanBytes(self.bytes.get()).to_string());
-            if let Some(cut) = cut {
-                // Syncing may be slow, and this task must keep replying to the nodes' keepalive pings.
-                let finish = move || file.finish(cut.epoch, cut.sequence);
-                let finished = tokio::task::spawn_blocking(finish).await;
-                return finished.map_err(|error| CallFailure::Final(Failure::failed(error)))?.map_err(broken);
+            let is_last = part.cut.is_some();
+            if writer.send(part).await.is_err() || is_last {
+                break;
             }
         }
+        Ok(())
     }
+}
+
+/// Writes a partition's file. Returns `None` if the parts end before the cut.
+fn write_partition(
+    create: &Create,
+    partition: u16,
+    mut parts: mpsc::Receiver<BackupPart>,
+) -> Result<Option<Written>, CreateError> {
+    let mut file = create.partition(partition)?;
+    while let Some(BackupPart { page, changes, cut }) = parts.blocking_recv() {
+        if !page.is_empty() {
+            file.page(&page)?;
+        }
+        changes.iter().try_for_each(|change| file.change(change))?;
+        if let Some(cut) = cut {
+            return file.finish(cut.epoch, cut.sequence).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the partitions that lost data between two statuses. One whose file is from its first epoch was read before that.
@@ -279,11 +339,11 @@ fn tenants(status: &StatusReply) -> BTreeMap<u32, Tenant> {
     status.tenants.iter().map(|of| (of.id, tenant(of))).collect()
 }
 
-fn answer(args: &CreateArgs, index: &Index) -> Answer {
+fn answer(directory: &Directory, index: &Index) -> Answer {
     let sum = |of: fn(&FileEntry) -> u64| index.files.iter().map(of).sum::<u64>();
     let (bytes, keys, changes) = (index.size_bytes(), sum(|f| f.paged_keys), sum(|f| f.changes));
     let Index { cluster, begun_at_ms, finished_at_ms, .. } = index;
-    let directory = args.to.display().to_string();
+    let directory = directory.to_string();
     let text = format!(
         "backed up cluster {cluster} to {directory}: {}, {}, {keys} keys and {changes} concurrent \
          changes\ncheck it with `predis ctl backup verify {directory}`",

@@ -1,4 +1,4 @@
-//! `predis ctl backup`: backs up a running cluster to a directory, and restores it into a cluster of any size.
+//! `predis ctl backup`: backs up a running cluster to a directory or a bucket, and restores it into a cluster of any size.
 //!
 //! ```text
 //! create:   find the primaries -> Read, several partitions at once -> predis_backup::Create
@@ -7,22 +7,27 @@
 //! Each subcommand has its own file. `predis_backup` owns the file format.
 
 mod create;
+mod list;
 mod members;
 mod parents;
 mod restore;
 mod right;
+mod schedule;
 mod show;
 mod verify;
+mod workers;
 
 pub(crate) use create::back_up;
 pub(crate) use members::Members;
 pub(crate) use verify::check;
 
-use super::{answer::Answer, bar::bar, session::Session};
+use super::{AskArgs, answer::Answer, bar::bar, session::Session};
 use clap::Subcommand;
-use predis_backup::{Index, OpenError};
-use predis_cli_common::failure::Failure;
-use std::path::PathBuf;
+use predis_backup::{Backup, Index, OpenError, Series};
+use predis_cli_common::{failure::Failure, output};
+use predis_storage::Directory;
+use serde_json::json;
+use std::path::{Path, PathBuf};
 
 /// The number of partitions that are transferred concurrently.
 const CONCURRENCY: usize = 4;
@@ -33,17 +38,27 @@ const NAMED_PARTITIONS: usize = 8;
 /// Create, verify and restore backups.
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
-    /// Back up every partition to a directory while the cluster keeps serving.
+    /// Back up every partition to a directory or to object storage while the cluster keeps serving.
     #[command(after_help = crate::examples::BACKUP_CREATE)]
     Create(create::CreateArgs),
+    /// Keep running, back up at an interval, and remove old backups.
+    ///
+    /// Each backup is verified before it counts. The time of the last one is read from the store, so restarts change nothing.
+    #[command(after_help = crate::examples::BACKUP_SCHEDULE)]
+    Schedule(schedule::ScheduleArgs),
+    /// List the backups that a schedule has written. Needs no cluster.
+    List {
+        /// The schedule's directory or URL.
+        directory: PathBuf,
+    },
     /// Check every file of a backup against its index and checksums. Needs no cluster.
     Verify {
-        /// The backup's directory.
+        /// The backup's directory or URL, or a schedule's for its newest complete backup.
         directory: PathBuf,
     },
     /// Show a backup's cluster, time, size, settings and tenants. Needs no cluster.
     Show {
-        /// The backup's directory.
+        /// The backup's directory or URL, or a schedule's for its newest complete backup.
         directory: PathBuf,
     },
     /// Restore a backup into a cluster of any size.
@@ -53,22 +68,46 @@ pub(super) enum BackupCommand {
     Restore(restore::RestoreArgs),
 }
 
-/// Runs a subcommand that needs no cluster. Returns `None` for the others.
-pub(super) fn run_here(command: &BackupCommand, as_json: bool) -> Result<Option<Answer>, Failure> {
-    match command {
-        BackupCommand::Verify { directory } => verify::run(directory, as_json).map(Some),
-        BackupCommand::Show { directory } => show::run(directory).map(Some),
-        BackupCommand::Create(_) | BackupCommand::Restore(_) => Ok(None),
-    }
+/// Runs a subcommand that needs no cluster, or that connects by itself. Returns `None` for the others.
+pub(super) fn run_here(command: &BackupCommand, args: &AskArgs) -> Result<Option<Answer>, Failure> {
+    Ok(Some(match command {
+        BackupCommand::Verify { directory } => verify::run(directory, args.json)?,
+        BackupCommand::Show { directory } => show::run(directory)?,
+        BackupCommand::List { directory } => list::run(directory)?,
+        BackupCommand::Schedule(schedule) => {
+            schedule::run(args, schedule)?;
+            Answer::new("the schedule has stopped", json!({ "stopped": true }))
+        }
+        BackupCommand::Create(_) | BackupCommand::Restore(_) => return Ok(None),
+    }))
 }
 
-/// Runs a `backup` subcommand.
+/// Runs a subcommand that [`run_here`] does not.
 pub(super) async fn run(session: &Session, command: &BackupCommand) -> Result<Option<Answer>, Failure> {
     match command {
         BackupCommand::Create(args) => create::run(session, args).await.map(Some),
         BackupCommand::Restore(args) => restore::run(session, args).await.map(Some),
-        here => run_here(here, session.json),
+        _ => Ok(None),
     }
+}
+
+/// Interprets an argument as a directory or as the URL of a bucket.
+fn locate(argument: &Path) -> Result<Directory, Failure> {
+    Directory::parse(argument).map_err(Failure::usage)
+}
+
+/// Opens the backup that an argument names or, for a schedule's directory, its newest complete one. It blocks.
+pub(crate) fn open(argument: &Path) -> Result<Backup, Failure> {
+    let directory = locate(argument)?;
+    let missing = match Backup::open(directory.clone()) {
+        Err(missing @ OpenError::NotABackup(_)) => missing,
+        opened => return opened.map_err(unusable),
+    };
+    let newest =
+        Series::new(directory).newest(|name, reason| output::say(format!("skipping {name}: {reason}")));
+    let backup = newest.and_then(|newest| newest.ok_or(missing)).map_err(unusable)?;
+    output::say(format!("using the newest complete backup, {}", backup.directory()));
+    Ok(backup)
 }
 
 /// Describes what a backup lacks, or returns `None` if it is complete.
@@ -83,9 +122,9 @@ pub(crate) fn incomplete(index: &Index) -> Option<String> {
 }
 
 /// Converts an error from reading a backup into a command failure.
-pub(crate) fn unusable(error: OpenError) -> Failure {
+fn unusable(error: OpenError) -> Failure {
     match error {
         OpenError::NotABackup(_) => Failure::usage(error),
-        OpenError::Index { .. } | OpenError::File { .. } => Failure::failed(error),
+        _ => Failure::failed(error),
     }
 }

@@ -1,5 +1,8 @@
 //! Creates the missing parent directories of a new backup, and removes them again if the backup fails.
 
+use anyhow::anyhow;
+use predis_cli_common::failure::Failure;
+use predis_storage::Directory;
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, ErrorKind},
@@ -12,11 +15,18 @@ use std::{
 pub(super) struct Parents(Vec<PathBuf>);
 
 impl Parents {
+    /// Creates the missing parents of a directory on disk. A bucket needs none.
+    pub(super) fn of(directory: &Directory) -> Result<Parents, Failure> {
+        directory.as_local().map_or(Ok(Parents::default()), Parents::make).map_err(|error| {
+            Failure::failed(anyhow!("--to: cannot create the parent directories of {directory}: {error}"))
+        })
+    }
+
     /// Creates the missing parents of `directory` with mode 0700.
     ///
     /// # Errors
     /// Fails if one cannot be created. Those created so far are then removed.
-    pub(super) fn make(directory: &Path) -> io::Result<Parents> {
+    fn make(directory: &Path) -> io::Result<Parents> {
         let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
         let missing: Vec<&Path> = directory.ancestors().skip(1).take_while(is_missing).collect();
         let mut parents = Parents::default();

@@ -29,9 +29,24 @@ pub(super) struct Right<'a> {
 impl<'a> Right<'a> {
     /// Acquires the lease for a backup or, if `restore` is set, for a restore.
     pub(super) async fn take(session: &'a Session, restore: bool) -> Result<Right<'a>, Failure> {
+        Right::request(session, restore).await.map_err(|status| session.failure(&status))
+    }
+
+    /// Acquires the lease for a backup. Returns `None` if another client holds it.
+    pub(super) async fn take_if_free(session: &'a Session) -> Result<Option<Right<'a>>, Failure> {
+        match Right::request(session, false).await {
+            Err(status)
+                if status.code() == Code::FailedPrecondition && status.message().contains("in progress") =>
+            {
+                Ok(None)
+            }
+            taken => taken.map(Some).map_err(|status| session.failure(&status)),
+        }
+    }
+
+    async fn request(session: &'a Session, restore: bool) -> Result<Right<'a>, Status> {
         let (request, until) = (BeginBackupRequest { restore, token: 0 }, Instant::now() + LASTS);
-        let begun = BackupClient::new(session.channel.clone()).begin(request).await;
-        let begun = begun.map_err(|status| session.failure(&status))?;
+        let begun = BackupClient::new(session.channel.clone()).begin(request).await?;
         Ok(Right { session, restore, token: begun.into_inner().token, until })
     }
 

@@ -1,16 +1,16 @@
 //! `predis ctl backup show`: describes a backup from its index alone.
 
-use super::{incomplete, unusable};
+use super::{incomplete, open};
 use crate::{answer::Answer, table, time::utc};
 use indicatif::HumanBytes;
-use predis_backup::{Backup, Index, Tenant};
+use predis_backup::{Index, Tenant};
 use predis_cli_common::failure::Failure;
 use serde_json::json;
 use std::path::Path;
 
 /// Reads the index.
 pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
-    let backup = Backup::open(directory).map_err(unusable)?;
+    let backup = open(directory)?;
     let index = backup.index();
     let json = json!({
         "format": index.format, "product_version": index.product_version, "cluster": index.cluster,

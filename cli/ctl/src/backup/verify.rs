@@ -1,6 +1,6 @@
 //! `predis ctl backup verify`: checks every file against the index, and counts the keys.
 
-use super::{bar, incomplete, unusable};
+use super::{bar, incomplete, open, unusable};
 use crate::{answer::Answer, table};
 use anyhow::anyhow;
 use indicatif::HumanBytes;
@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::Path};
 
 /// Verifies the backup and counts its keys by tenant. For an incomplete backup, the summary is printed before the error.
 pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
-    let backup = Backup::open(directory).map_err(unusable)?;
+    let backup = open(directory)?;
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     for checked in check(&backup)? {
         for key in backup.keys(checked).map_err(unusable)? {
@@ -38,7 +38,7 @@ pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
         table::render(&["TENANT", "KEYS"], &rows),
     );
     let json = json!({
-        "directory": directory.display().to_string(), "cluster": index.cluster, "partitions": index.files.len(),
+        "directory": backup.directory().to_string(), "cluster": index.cluster, "partitions": index.files.len(),
         "size_bytes": bytes, "keys": keys, "tenants": tenants, "lost_partitions": index.lost_partitions,
     });
     let answer = Answer::new(text, json);

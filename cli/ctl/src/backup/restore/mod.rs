@@ -12,11 +12,10 @@ mod source;
 mod tenants;
 mod writer;
 
-use super::{create::identity, incomplete, members::Members, right::Right, unusable, verify};
+use super::{create::identity, incomplete, members::Members, open, right::Right, verify, workers::blocking};
 use crate::{answer::Answer, session::Session, table};
 use anyhow::anyhow;
 use clap::Args;
-use predis_backup::Backup;
 use predis_cli_common::{failure::Failure, stop::Signals};
 use predis_types::{ClusterId, PartitionCount};
 use preflight::Preflight;
@@ -33,8 +32,8 @@ use writer::{Writer, Written};
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup's directory.
-    #[arg(long, value_name = "DIR")]
+    /// The backup's directory or URL, or a schedule's for its newest complete backup.
+    #[arg(long, value_name = "DIR|URL")]
     from: PathBuf,
     /// Allow restoring a backup that was taken from a different cluster.
     #[arg(long)]
@@ -73,7 +72,8 @@ struct Restored {
 
 /// Restores a backup.
 pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer, Failure> {
-    let backup = Arc::new(Backup::open(&args.from).map_err(unusable)?);
+    let argument = args.from.clone();
+    let backup = Arc::new(blocking(move || open(&argument)).await?);
     if let Some(lack) = incomplete(backup.index()).filter(|_| !args.allow_partial) {
         return Err(Failure::failed(anyhow!("{lack}: pass --allow-partial to restore the keys that it has")));
     }
@@ -88,11 +88,11 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Result<Answer,
     // This is checked before the slow verification, and again once the lease excludes other restores.
     preflight::check_target(&members, backup.index(), args.overwrite).await?;
     // Verification can take minutes, and this task must keep replying to the node's keepalive pings.
-    let verifying = tokio::task::spawn_blocking(move || {
+    let verifying = blocking(move || {
         let files = verify::check(&backup)?;
         Source::measure(backup, files, partitions)
     });
-    let source = verifying.await.map_err(Failure::failed)??;
+    let source = verifying.await?;
     let mut signals = Signals::install().map_err(Failure::failed)?;
     let right = Right::take(session, true).await?;
     let restore = Restore {
@@ -178,7 +178,7 @@ impl Restore<'_> {
         }
         let (total, expired) = (written.set(), written.expired());
         let missing: u64 = missing.values().sum();
-        let directory = self.args.from.display().to_string();
+        let directory = self.source.directory().to_string();
         let mut paragraphs = vec![
             format!(
                 "{} keys restored from {directory}, {expired} had expired",

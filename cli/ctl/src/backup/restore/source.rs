@@ -8,6 +8,7 @@ use anyhow::anyhow;
 use predis_backup::{Backup, Checked, Index, Key};
 use predis_cli_common::failure::Failure;
 use predis_shard::{Kind, Value};
+use predis_storage::Directory;
 use predis_types::{PartitionCount, key_slot};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::mpsc, task::JoinHandle};
@@ -115,6 +116,10 @@ impl Source {
 
     pub(super) fn index(&self) -> &Index {
         self.backup.index()
+    }
+
+    pub(super) fn directory(&self) -> &Directory {
+        self.backup.directory()
     }
 
     /// Starts reading the file at `position` in [`Source::files`], with collections in pieces of about `piece_bytes`. Reading up

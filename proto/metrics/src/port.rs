@@ -1,16 +1,18 @@
-//! The metrics port of `predis trainer` and `predis ops`. It is served by the same code as a node's, and needs no token either.
+//! The metrics port of the trainer, the console and the backup schedule. It is served by the same code as a node's, and needs no token either.
 
-use crate::server::bind;
+use crate::http::{Pages, serve};
 use anyhow::Context;
+use http::uri::Authority;
 use predis_io::{Binder, Listener, system::Tcp};
-use predis_status::http::{self, Pages};
 use std::{str::FromStr, sync::Arc};
 use tokio::sync::watch;
 
 /// The value of a `--metrics` flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum MetricsAddress {
+pub enum MetricsAddress {
+    /// No port is opened.
     Off,
+    /// A host and a port.
     At(String),
 }
 
@@ -20,18 +22,22 @@ impl FromStr for MetricsAddress {
     fn from_str(text: &str) -> Result<MetricsAddress, &'static str> {
         match text.trim() {
             text if text.is_empty() || text.eq_ignore_ascii_case("off") => Ok(MetricsAddress::Off),
-            addr if bind::host(addr).is_some() => Ok(MetricsAddress::At(addr.to_owned())),
+            addr if is_host_and_port(addr) => Ok(MetricsAddress::At(addr.to_owned())),
             _ => Err("must be HOST:PORT, such as 127.0.0.1:9889, or off"),
         }
     }
 }
 
+fn is_host_and_port(text: &str) -> bool {
+    text.parse().is_ok_and(|addr: Authority| !addr.host().is_empty() && addr.port_u16().is_some())
+}
+
 /// A bound metrics port.
-pub(crate) struct MetricsPort(Box<dyn Listener>);
+pub struct MetricsPort(Box<dyn Listener>);
 
 impl MetricsPort {
     /// Binds the address that the operator has asked for. Returns `None` for `off`.
-    pub(crate) async fn bind(address: &MetricsAddress) -> anyhow::Result<Option<MetricsPort>> {
+    pub async fn bind(address: &MetricsAddress) -> anyhow::Result<Option<MetricsPort>> {
         let MetricsAddress::At(addr) = address else { return Ok(None) };
         let listener =
             Tcp.bind(addr).await.with_context(|| format!("cannot listen on {addr} (--metrics)"))?;
@@ -40,7 +46,7 @@ impl MetricsPort {
 
     /// Binds a loopback port that nobody has asked for, so a failure must not stop the process. If `port` is in use, any free
     /// one is taken.
-    pub(crate) async fn bind_default(port: u16) -> Option<MetricsPort> {
+    pub async fn bind_default(port: u16) -> Option<MetricsPort> {
         for port in [port, 0] {
             let addr = format!("127.0.0.1:{port}");
             match Tcp.bind(&addr).await {
@@ -54,13 +60,13 @@ impl MetricsPort {
     }
 
     /// Serves what `render` returns, until the runtime ends.
-    pub(crate) fn spawn(self, render: impl Fn() -> String + Send + Sync + 'static) {
+    pub fn spawn(self, render: impl Fn() -> String + Send + Sync + 'static) {
         if let Ok(addr) = self.0.local_addr() {
             tracing::info!("metrics are at http://{addr}/metrics");
         }
         tokio::spawn(async move {
             let (_running, stop) = watch::channel(false);
-            http::serve(Arc::new(MetricsOnly(render)), self.0, None, stop).await;
+            serve(Arc::new(MetricsOnly(render)), self.0, None, stop).await;
         });
     }
 }
