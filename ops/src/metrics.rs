@@ -3,12 +3,15 @@
 use crate::{
     exporter::{ExportStatus, QUEUE_CAPACITY},
     watch::Ops,
-    web::{Console, access::Viewer},
+    web::{
+        Console,
+        access::{ConsoleTls, Viewer},
+    },
 };
 use axum::{extract::State, http::header, response::IntoResponse};
 use predis_metrics::{Durations, Family, Recorder};
 use predis_types::lock;
-use std::time::Duration;
+use std::{sync::Mutex, time::Duration};
 
 const POLLS: Family = Family {
     name: "polls_total",
@@ -30,6 +33,14 @@ const REMEDIATIONS: Family = Family {
 const STORE_FAILING: Family = Family {
     name: "store_failing",
     help: "1 while the store cannot be written, so that new history and unsent exports are in memory only.",
+};
+const CERTIFICATE_EXPIRES: Family = Family {
+    name: "certificate_expires_timestamp_seconds",
+    help: "Expiry time of the certificate with which the console serves HTTPS, or 0 without one.",
+};
+const TLS_RELOAD_FAILING: Family = Family {
+    name: "tls_reload_failing",
+    help: "1 while the files of that certificate have changed but cannot be used.",
 };
 const EXPORT_QUEUE_ITEMS: Family =
     Family { name: "export_queue_items", help: "Items that wait to be exported." };
@@ -74,6 +85,7 @@ impl Remediation {
 pub(crate) struct ConsoleMetrics {
     recorder: Recorder,
     poll_durations: Durations,
+    tls: Mutex<Option<ConsoleTls>>,
 }
 
 impl ConsoleMetrics {
@@ -87,7 +99,12 @@ impl ConsoleMetrics {
             recorder.counter(REMEDIATIONS, &[("result", result.label())]).absolute(0);
         }
         recorder.gauge(LAST_SUCCESS, &[]).set(0);
-        ConsoleMetrics { poll_durations: recorder.durations(POLL_DURATION), recorder }
+        ConsoleMetrics { poll_durations: recorder.durations(POLL_DURATION), recorder, tls: Mutex::default() }
+    }
+
+    /// Sets the certificate that the metrics describe.
+    pub(crate) fn set_tls(&self, tls: Option<ConsoleTls>) {
+        *lock(&self.tls) = tls;
     }
 
     pub(crate) fn count_poll(&self, duration: Duration, has_succeeded: bool) {
@@ -125,6 +142,10 @@ impl Ops {
         let open_incidents = lock(&self.incidents).open_count();
         recorder.gauge(OPEN_INCIDENTS, &[]).set(open_incidents as f64);
         recorder.gauge(STORE_FAILING, &[]).set(u8::from(self.store.error().is_some()));
+        let tls = lock(&self.metrics.tls).clone();
+        let expires_at_s = tls.as_ref().and_then(ConsoleTls::expires_at_s).unwrap_or(0);
+        recorder.gauge(CERTIFICATE_EXPIRES, &[]).set(expires_at_s as f64);
+        recorder.gauge(TLS_RELOAD_FAILING, &[]).set(u8::from(tls.is_some_and(|tls| tls.is_reload_failing())));
         self.metrics.set_exports(&self.exporters.statuses());
         recorder.render()
     }

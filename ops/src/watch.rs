@@ -137,6 +137,7 @@ impl Ops {
         Box::pin(async move {
             let mut tasks = JoinSet::new();
             self.exporters.spawn(&mut tasks);
+            self.metrics.set_tls(console.tls.clone());
             tasks.spawn(web::serve(self.clone(), listener, console));
             tokio::select! {
                 () = self.poll_forever() => {}

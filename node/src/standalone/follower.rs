@@ -224,7 +224,8 @@ impl Follower<'_> {
 
     async fn connect(&self) -> Result<(Link, Resync), Failure> {
         let settings = self.standalone.settings().clone();
-        let endpoint = redis_primary::endpoint(&settings, &self.task.primary).map_err(Failure::Link)?;
+        let endpoint = redis_primary::endpoint(&settings, &self.task.primary, &self.standalone.link_tls)
+            .map_err(Failure::Link)?;
         let mut link = Link::connect(&*self.node.external_connector, &endpoint).await?;
         if link.is_predis().await? {
             return Err(Failure::Link(redis_primary::use_join_instead(&self.task.primary)));

@@ -6,9 +6,9 @@ use crate::boot::BootError;
 use crate::io::Io;
 use futures_util::future::select_all;
 use predis_io::{Binder, Incoming, Listener, Pending};
-use predis_server::standalone::{ListenError, Settings, UserPorts};
+use predis_server::standalone::{ListenError, PortCertificate, Settings, UserPorts};
 use predis_tls::UserTls;
-use predis_types::Clock;
+use predis_types::{Clock, lock};
 use rustix::io::Errno;
 use std::{error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, Notify};
@@ -24,6 +24,8 @@ pub(crate) struct UserSockets {
     open: Mutex<Open>,
     /// Asks the task that waits for a connection to release `open`, so that the sockets can be changed.
     wants_lock: Notify,
+    /// The TLS configuration while `tls-port` is open. Metrics read it here, because `open` is nearly always locked.
+    tls_in_use: std::sync::Mutex<Option<Arc<UserTls>>>,
 }
 
 /// The sockets that are open.
@@ -64,6 +66,7 @@ impl UserSockets {
             clock: io.clock.clone(),
             open: Mutex::default(),
             wants_lock: Notify::new(),
+            tls_in_use: std::sync::Mutex::default(),
         };
         sockets.listen(settings).await?;
         if sockets.open.lock().await.sockets.is_empty() && io.unixsocket.is_none() {
@@ -112,6 +115,7 @@ impl UserSockets {
         if let (Some(current), Some(new)) = (&open.tls, &tls) {
             current.replace_with(new);
         }
+        *lock(&self.tls_in_use) = tls.and(open.tls.clone());
         let keepalive =
             Some(Duration::from_secs(settings.tcp_keepalive_s.into())).filter(|idle| !idle.is_zero());
         for Socket { address, listener } in &open.sockets {
@@ -169,6 +173,11 @@ impl UserPorts for UserSockets {
                 if matches!(error, BootError::Tls(_)) { ListenError::Tls } else { ListenError::Bind }
             })
         })
+    }
+
+    fn certificate(&self) -> Option<PortCertificate> {
+        let tls = lock(&self.tls_in_use).clone()?;
+        Some(PortCertificate { expires_at_s: tls.expires_at_s(), is_reload_failing: tls.is_reload_failing() })
     }
 }
 

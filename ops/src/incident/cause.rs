@@ -155,8 +155,8 @@ impl Cause {
                 title: "Certificate expiring",
                 meaning: "A node's TLS certificate is about to expire. After that, clients and other nodes cannot \
                     connect to the node.",
-                advice: "Issue a new certificate, replace the node's certificate and key files, and send the node SIGHUP \
-                    to reload them.",
+                advice: "Issue a new certificate, and replace the node's certificate and key files. The node loads \
+                    them by itself.",
                 charts: &[],
             },
             Cause::Rollout => Description {

@@ -13,13 +13,18 @@ use rustls::{
     },
     crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+    server::WebPkiClientVerifier,
 };
 use std::{fmt::Display, path::Path, sync::Arc};
 use tokio_rustls::TlsConnector;
 
 /// The CAs that are trusted, and the certificate that is presented.
 #[derive(Clone)]
-pub struct Tls(Arc<ClientConfig>);
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    /// Why a server that trusts the same CAs would reject the presented certificate. Servers may trust other CAs.
+    identity_problem: Option<rustls::Error>,
+}
 
 /// What is verified of the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +61,9 @@ impl Tls {
             configured.clone().unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
         );
         let provider = Arc::new(ring::default_provider());
-        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
+        let roots = Arc::new(roots);
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
+        let chains = WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build();
         let chains = chains.map_err(|_| match ca {
             Some(path) => unusable(path, "it has no CA certificate"),
             None => "this system has no CA certificates".to_owned(),
@@ -70,15 +77,39 @@ impl Tls {
                 verification,
                 configured: configured.unwrap_or_default(),
             }));
+        let mut identity_problem = None;
         let config = match identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
                 let private_key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error))?;
-                let config = builder.with_client_auth_cert(certificates(certificate)?, private_key);
+                let chain = certificates(certificate)?;
+                if let (Ok(clients), Some((leaf, intermediates))) = (clients, chain.split_first()) {
+                    identity_problem = clients.verify_client_cert(leaf, intermediates, UnixTime::now()).err();
+                }
+                let config = builder.with_client_auth_cert(chain, private_key);
                 config.map_err(|error| unusable(certificate, error))?
             }
         };
-        Ok(Tls(Arc::new(config)))
+        Ok(Tls { config: Arc::new(config), identity_problem })
+    }
+
+    /// Reads the files again, like [`Tls::read`].
+    ///
+    /// # Errors
+    /// Also fails if the certificate is outside its validity period, or if the CAs trusted the previous one but not this one.
+    pub fn renew(&self, ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Tls, String> {
+        let renewed = Tls::read(ca, identity)?;
+        let reason = match &renewed.identity_problem {
+            Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+                "it has expired"
+            }
+            Some(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
+                "it is not valid yet"
+            }
+            Some(_) if self.identity_problem.is_none() => "the trusted CAs do not accept it",
+            _ => return Ok(renewed),
+        };
+        identity.map_or(Ok(renewed), |(certificate, _)| Err(unusable(certificate, reason)))
     }
 
     /// Secures a connection to the server at `addr`, which is `host:port`.
@@ -89,7 +120,7 @@ impl Tls {
         let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
         let name =
             ServerName::try_from(host.to_owned()).map_err(|_| "the host is not a valid name for TLS")?;
-        let secured = TlsConnector::from(self.0.clone()).connect(name, stream).await;
+        let secured = TlsConnector::from(self.config.clone()).connect(name, stream).await;
         Ok(Box::new(secured.map_err(|error| format!("the TLS handshake failed: {error}"))?))
     }
 }

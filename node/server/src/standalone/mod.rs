@@ -39,6 +39,18 @@ pub trait UserPorts: Send + Sync + 'static {
     /// # Errors
     /// If a socket cannot be opened or a TLS file cannot be used. The previous settings then stay in force.
     fn apply<'a>(&'a self, settings: &'a Settings) -> Pending<'a, Result<(), ListenError>>;
+
+    /// Returns the state of the certificate of `tls-port`, if that port is open.
+    fn certificate(&self) -> Option<PortCertificate>;
+}
+
+/// The certificate that `tls-port` presents on new connections.
+#[derive(Clone, Copy, Debug)]
+pub struct PortCertificate {
+    /// When it expires, in seconds since the Unix epoch.
+    pub expires_at_s: i64,
+    /// Whether its files have changed, but cannot be used.
+    pub is_reload_failing: bool,
 }
 
 /// Why new [`Settings`] were not applied. The node logs the details.
@@ -73,6 +85,8 @@ pub struct Standalone {
     replicaof: Option<RedisPrimary>,
     /// The state of the link to the Redis that the node follows.
     pub link: Mutex<redis_primary::LinkStatus>,
+    /// The TLS files of that link.
+    pub link_tls: redis_primary::LinkTls,
     /// Holds the snapshots of Redis's replication while they are transferred. Their names begin with `temp-`.
     pub scratch: Arc<dyn Directory>,
     /// The state that decides when and how the keys are saved.
@@ -80,6 +94,11 @@ pub struct Standalone {
 }
 
 impl Standalone {
+    /// Returns the state of the certificate of `tls-port`, if that port is open.
+    pub fn port_certificate(&self) -> Option<PortCertificate> {
+        self.ports.certificate()
+    }
+
     /// Creates the state of a node that starts with `config`, and writes the configured values into `tunables`. `ports` must
     /// already listen as `config` says.
     pub fn new(
@@ -105,6 +124,7 @@ impl Standalone {
             cluster_settings: BTreeMap::new(),
             replicaof: config.replicaof,
             link: Mutex::default(),
+            link_tls: redis_primary::LinkTls::default(),
             scratch,
             saving,
         };

@@ -8,6 +8,11 @@ use predis_io::{Connector, Pending};
 use predis_meta::{Action, ClusterState, Expect};
 use predis_psync::{Endpoint, Link, Tls};
 use predis_settings::{REPLICAOF, RedisPrimary};
+use predis_types::lock;
+use std::{
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
 
 /// The first version of the cluster metadata in which all members reject writes while they follow a Redis.
 const METADATA_VERSION: u32 = 8;
@@ -31,16 +36,51 @@ pub(crate) fn ensure_supported(state: &ClusterState) -> Result<(), &'static str>
     if is_supported { Ok(()) } else { Err("it cannot be used until all nodes are upgraded") }
 }
 
+/// The TLS files of the link. They are read for each connection, and the last valid ones stay in use while they are invalid.
+#[derive(Default)]
+pub struct LinkTls(Mutex<Option<LastValid>>);
+
+struct LastValid {
+    paths: [Option<PathBuf>; 3],
+    tls: Tls,
+    /// The problem with the current files that was logged last.
+    logged: Option<String>,
+}
+
+impl LinkTls {
+    fn read(&self, ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Tls, String> {
+        let (certificate, key) = identity.unzip();
+        let paths = [ca, certificate, key].map(|path| path.map(Path::to_owned));
+        let mut last = lock(&self.0);
+        // Files that CONFIG SET has named since are no renewal, so their errors are reported.
+        let tls = match last.as_mut().filter(|last| last.paths == paths) {
+            None => Tls::read(ca, identity)?,
+            Some(last) => match last.tls.renew(ca, identity) {
+                Ok(renewed) => renewed,
+                Err(error) => {
+                    if last.logged.as_ref() != Some(&error) {
+                        tracing::warn!(error, "the link to the Redis keeps its previous TLS files");
+                        last.logged = Some(error);
+                    }
+                    return Ok(last.tls.clone());
+                }
+            },
+        };
+        *last = Some(LastValid { paths, tls: tls.clone(), logged: None });
+        Ok(tls)
+    }
+}
+
 /// Returns the address of `primary` with the credentials that `settings` have for it.
 ///
 /// # Errors
 /// The TLS file that cannot be used.
-pub fn endpoint(settings: &Settings, primary: &RedisPrimary) -> Result<Endpoint, String> {
+pub fn endpoint(settings: &Settings, primary: &RedisPrimary, tls: &LinkTls) -> Result<Endpoint, String> {
     let client_identity =
         settings.tls_client_cert_file.as_deref().zip(settings.tls_client_key_file.as_deref());
     let identity =
         client_identity.or(settings.tls_cert_file.as_deref().zip(settings.tls_key_file.as_deref()));
-    let tls = settings.tls_replication.then(|| Tls::read(settings.tls_ca_cert_file.as_deref(), identity));
+    let tls = settings.tls_replication.then(|| tls.read(settings.tls_ca_cert_file.as_deref(), identity));
     Ok(Endpoint {
         addr: primary.addr(),
         // As in Redis, a user without a password is not used.
@@ -71,7 +111,7 @@ pub fn ensure_is_redis<'a>(
     Box::pin(async move {
         const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
         let is_predis = async {
-            let endpoint = endpoint(settings, primary).ok()?;
+            let endpoint = endpoint(settings, primary, &LinkTls::default()).ok()?;
             Link::connect(connector, &endpoint).await.ok()?.is_predis().await.ok()
         };
         match tokio::time::timeout(TIMEOUT, is_predis).await {

@@ -115,6 +115,13 @@ catalog! {
         TLS_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS =
             Gauge("predis_tls_certificate_expires_timestamp_seconds", "Unix time", [])
             "Expiry time of the certificate that this node presents on new connections.";
+        TLS_CA_EXPIRES_TIMESTAMP_SECONDS = Gauge("predis_tls_ca_expires_timestamp_seconds", "Unix time", [])
+            "Earliest expiry time among the CAs that this certificate depends on.";
+        TLS_PORT_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS =
+            Gauge("predis_tls_port_certificate_expires_timestamp_seconds", "Unix time", [])
+            "Expiry time of the certificate of tls-port in standalone mode.";
+        TLS_RELOAD_FAILING = Gauge("predis_tls_reload_failing", "none", [])
+            "1 while TLS files have changed but cannot be used, so that the previous ones are still in use.";
     }
 
     "Serving" {

@@ -42,6 +42,7 @@ pub fn render(status: &Status) -> String {
     if let Some(tls) = status.tls() {
         handshakes(&mut page, tls);
     }
+    certificates(&mut page, status);
     if let Some(running) = status.running() {
         serving(&mut page, &running);
         replication(&mut page, &running);
@@ -151,7 +152,22 @@ fn handshakes(page: &mut Page, tls: &Tls) {
         counts.iter().map(|(port, result, _)| [("port", *port), ("result", *result)]).collect();
     let samples: Vec<_> = labels.iter().map(|l| &l[..]).zip(counts.iter().map(|(_, _, n)| *n)).collect();
     page.family(&catalog::TLS_HANDSHAKES_TOTAL, &samples);
-    page.family(&catalog::TLS_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS, &[(&[][..], tls.expires_at_s())]);
+}
+
+fn certificates(page: &mut Page, status: &Status) {
+    let member = status.tls();
+    let port = status.standalone().and_then(|standalone| standalone.port_certificate());
+    let is_failing = member.map(Tls::is_reload_failing).max(port.map(|port| port.is_reload_failing));
+    for (metric, value) in [
+        (&catalog::TLS_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS, member.map(Tls::expires_at_s)),
+        (&catalog::TLS_CA_EXPIRES_TIMESTAMP_SECONDS, member.and_then(Tls::ca_expires_at_s)),
+        (&catalog::TLS_PORT_CERTIFICATE_EXPIRES_TIMESTAMP_SECONDS, port.map(|port| port.expires_at_s)),
+        (&catalog::TLS_RELOAD_FAILING, is_failing.map(i64::from)),
+    ] {
+        if let Some(value) = value {
+            page.family(metric, &[(&[][..], value)]);
+        }
+    }
 }
 
 fn serving(page: &mut Page, running: &Running) {

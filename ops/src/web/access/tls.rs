@@ -9,10 +9,14 @@ use std::{
     io::{self, Read},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio_rustls::TlsAcceptor;
+use x509_parser::prelude::{FromDer, Validity, X509Certificate};
 
 /// How often the files are checked for a renewed certificate.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,6 +41,14 @@ pub enum ConsoleTlsError {
     /// The key file has no key.
     #[error("{} must contain an unencrypted private key in PEM format", .0.display())]
     NoKey(PathBuf),
+    /// A renewed certificate has expired, or is not valid yet.
+    #[error("the certificate in {} is valid only from {} to {}", path.display(), validity.not_before, validity.not_after)]
+    Untimely {
+        /// The certificate file.
+        path: PathBuf,
+        /// The certificate's validity period.
+        validity: Validity,
+    },
     /// The key does not belong to the certificate, or one of them is of an unsupported kind.
     #[error("the key in {} cannot be used with the certificate in {}: {error}", key.display(), certificate.display())]
     Unusable {
@@ -55,6 +67,7 @@ pub struct ConsoleTls {
     certificate_file: PathBuf,
     key_file: PathBuf,
     current: Arc<Mutex<Loaded>>,
+    is_failing: Arc<AtomicBool>,
 }
 
 struct Loaded {
@@ -76,7 +89,18 @@ impl ConsoleTls {
             certificate_file: certificate_file.to_owned(),
             key_file: key_file.to_owned(),
             current: Arc::new(Mutex::new(loaded)),
+            is_failing: Arc::default(),
         })
+    }
+
+    /// Returns the expiry time of the certificate in use, in seconds since the Unix epoch.
+    pub(crate) fn expires_at_s(&self) -> Option<i64> {
+        validity(&lock(&self.current).chain).map(|validity| validity.not_after.timestamp())
+    }
+
+    /// Returns true if the files have changed but cannot be used.
+    pub(crate) fn is_reload_failing(&self) -> bool {
+        self.is_failing.load(Relaxed)
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
@@ -88,6 +112,9 @@ impl ConsoleTls {
         let chain = read_chain(&self.certificate_file)?;
         if chain == lock(&self.current).chain {
             return Ok(false);
+        }
+        if let Some(validity) = validity(&chain).filter(|validity| !validity.is_valid()) {
+            return Err(ConsoleTlsError::Untimely { path: self.certificate_file.clone(), validity });
         }
         let loaded = configure(chain, &self.certificate_file, &self.key_file)?;
         *lock(&self.current) = loaded;
@@ -102,6 +129,7 @@ impl ConsoleTls {
             let tls = self.clone();
             let Ok(result) = tokio::task::spawn_blocking(move || tls.renew()).await else { return };
             let problem = result.as_ref().err().map(ToString::to_string);
+            self.is_failing.store(result.is_err(), Relaxed);
             match result {
                 Ok(true) => tracing::info!("the console now uses its renewed certificate"),
                 Err(error) if problem != logged_problem => {
@@ -118,6 +146,10 @@ impl fmt::Debug for ConsoleTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ConsoleTls({})", self.certificate_file.display())
     }
+}
+
+fn validity(chain: &[CertificateDer<'_>]) -> Option<Validity> {
+    X509Certificate::from_der(chain.first()?).ok().map(|(_, leaf)| leaf.validity().clone())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, ConsoleTlsError> {
