@@ -14,6 +14,7 @@ mod error;
 pub mod finish;
 mod folder;
 mod gpu;
+pub mod in_cluster;
 pub mod plan;
 mod platform;
 pub mod prices;

@@ -32,15 +32,19 @@ pub(super) enum Purpose {
 }
 
 /// Now, in seconds since the Unix epoch.
-pub(super) fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     // A clock before 1970 makes certificates that nobody accepts; there is nothing better to do about it.
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 
 /// From a moment ago for so many days, in seconds since the Unix epoch.
 pub(super) fn validity(days: u32) -> Range<u64> {
-    let now = now_s();
-    now.saturating_sub(BACKDATED_S)..now + u64::from(days) * DAY_S
+    validity_at(now_s(), Duration::from_secs(u64::from(days) * DAY_S))
+}
+
+/// Returns the validity period of a certificate that is issued at `now_s`, in seconds since the Unix epoch.
+pub(super) fn validity_at(now_s: u64, lifetime: Duration) -> Range<u64> {
+    now_s.saturating_sub(BACKDATED_S)..now_s + lifetime.as_secs()
 }
 
 /// The host that somebody wants a certificate for: an IP address or a DNS name.
@@ -76,11 +80,15 @@ pub(super) enum Authority {
 impl Authority {
     /// A new one, and its files' content.
     pub(super) fn make(days: u32) -> Result<(Authority, Pair), rcgen::Error> {
-        let key = KeyPair::generate()?;
+        Authority::self_signed(KeyPair::generate()?, validity(days))
+    }
+
+    /// Creates the CA of a key. Its name is derived from the key.
+    pub(super) fn self_signed(key: KeyPair, valid: Range<u64>) -> Result<(Authority, Pair), rcgen::Error> {
         // Two authorities never share a name, so that an error names the right one.
         let digest = Sha256::digest(key.subject_public_key_info());
         let name = predis_types::hex(&digest[..4]);
-        let mut params = params(&format!("predis authority {name}"), validity(days));
+        let mut params = params(&format!("predis authority {name}"), valid);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key_pem = Zeroizing::new(key.serialize_pem());
@@ -113,7 +121,17 @@ impl Authority {
 
     /// A new key, and a certificate for it.
     pub(super) fn issue(&self, name: &str, purpose: &Purpose, days: u32) -> Result<Pair, rcgen::Error> {
-        let mut params = params(name, validity(days));
+        self.issue_for(name, purpose, validity(days))
+    }
+
+    /// Like [`Authority::issue`], with the validity period in seconds since the Unix epoch.
+    pub(super) fn issue_for(
+        &self,
+        name: &str,
+        purpose: &Purpose,
+        valid: Range<u64>,
+    ) -> Result<Pair, rcgen::Error> {
+        let mut params = params(name, valid);
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -132,7 +150,7 @@ impl Authority {
 }
 
 /// A member's names: what makes it one, its hosts, and itself; each once.
-fn names(hosts: &[String]) -> Vec<String> {
+pub(super) fn names(hosts: &[String]) -> Vec<String> {
     let mut names = vec![MEMBER_NAME.to_owned()];
     for name in hosts.iter().map(String::as_str).chain(LOCAL) {
         if !names.iter().any(|known| known == name) {

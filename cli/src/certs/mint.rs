@@ -9,7 +9,7 @@ use predis_deploy::{Error, Mint, Pair};
 use rcgen::{KeyPair, PKCS_ED25519};
 use std::net::IpAddr;
 
-const AUTHORITY_DAYS: u32 = 3650;
+pub(super) const AUTHORITY_DAYS: u32 = 3650;
 const MEMBER_DAYS: u32 = 365;
 
 /// Generates secrets with the operating system's random number generator.

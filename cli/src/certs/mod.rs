@@ -8,9 +8,10 @@ mod issue;
 mod make;
 mod mint;
 mod parsed;
+pub(crate) mod renewal;
 mod show;
 
-pub(crate) use make::host;
+pub(crate) use make::{host, now_s};
 pub(crate) use mint::SystemMint;
 
 use clap::{Args, Subcommand};

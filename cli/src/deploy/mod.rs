@@ -2,6 +2,8 @@
 
 mod cost;
 mod finish;
+mod secrets;
+mod setup;
 
 use crate::certs::{self, SystemMint};
 use anyhow::{Context, anyhow};
@@ -146,6 +148,10 @@ enum DeployCommand {
     Prices,
     /// Create the users from the auth_tokens.json on standard input, then verify the cluster.
     Finish(finish::FinishArgs),
+    /// In a pod of the Helm chart: generate the missing Secrets, and renew the certificate.
+    Secrets(secrets::SecretsArgs),
+    /// In a pod of the Helm chart: create the users, and set the first home region.
+    Setup(setup::SetupArgs),
 }
 
 fn gigabytes(text: &str) -> Result<u64, String> {
@@ -327,6 +333,8 @@ pub(crate) fn run(args: DeployArgs) -> Result<(), Failure> {
         (Some(DeployCommand::Advise(args)), _) => return cost::advise(args),
         (Some(DeployCommand::Prices), _) => return output::print(predis_deploy::prices::EXAMPLE.trim_end()),
         (Some(DeployCommand::Finish(args)), _) => return finish::run(args),
+        (Some(DeployCommand::Secrets(args)), _) => return secrets::run(args),
+        (Some(DeployCommand::Setup(args)), _) => return setup::run(args),
         (None, customer) => {
             customer.as_ref().ok_or_else(|| Failure::usage(anyhow!("--customer-id is required")))?
         }

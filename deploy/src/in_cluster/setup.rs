@@ -1,0 +1,95 @@
+//! Gives a running cluster the users and the first settings of a Helm release. Repeating it changes nothing.
+
+use crate::{error::Error, finish::CALL_TIMEOUT, secrets::Tokens, users};
+use futures_util::future::BoxFuture;
+use predis_client::{AdminChannel, Tls, connect_admin};
+use predis_proto::admin::{GetConfigRequest, SetConfigRequest, config_client::ConfigClient};
+use predis_types::Secret;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tonic::{Code, Status};
+
+/// The timeout of one attempt at all steps.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+const HOME_REGION: &str = "home-region";
+const REGION_COPIES: &str = "region-copies";
+
+/// The region settings of a cluster that has no home region yet.
+pub struct HomeRegion {
+    /// The region that holds the primaries.
+    pub name: String,
+    /// The number of asynchronous replicas in each other region.
+    pub copies: u8,
+}
+
+/// A cluster, and what it should have.
+pub struct Setup {
+    /// The gRPC address of any node.
+    pub addr: String,
+    /// Trusts the cluster's CA.
+    pub tls: Tls,
+    /// An admin's token.
+    pub admin_token: Secret,
+    /// The users to create.
+    pub tokens: Tokens,
+    /// How long replaced tokens stay valid.
+    pub overlap: Duration,
+    /// Applied only while the cluster has no home region, so that a failover is never undone.
+    pub home: Option<HomeRegion>,
+}
+
+impl Setup {
+    /// Retries for at most `timeout`, because the nodes may still be starting.
+    ///
+    /// # Errors
+    /// Returns the error of the last attempt.
+    pub fn apply(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            loop {
+                let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
+                match tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt()).await.unwrap_or_else(timed_out) {
+                    Err(Error::Failed(_)) if began.elapsed() < timeout => {
+                        tokio::time::sleep(RETRY_PAUSE).await
+                    }
+                    outcome => return outcome,
+                }
+            }
+        })
+    }
+
+    async fn attempt(&self) -> Result<(), Error> {
+        let admin = connect_admin(&self.addr, Some(&self.tls), Some(&self.admin_token), CALL_TIMEOUT)
+            .await
+            .map_err(|error| Error::check("nodes", error, "check that their pods are ready"))?;
+        let overlap_ends = (SystemTime::now() + self.overlap).duration_since(UNIX_EPOCH).unwrap_or_default();
+        users::synchronize(&admin, &self.tokens, overlap_ends.as_millis() as u64).await.map_err(explain)?;
+        match &self.home {
+            Some(home) => set_first_home(admin, home).await.map_err(explain),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn set_first_home(admin: AdminChannel, home: &HomeRegion) -> Result<(), Status> {
+    let mut config = ConfigClient::new(admin);
+    let settings = config.get(GetConfigRequest {}).await?.into_inner().settings;
+    if settings.iter().any(|setting| setting.name == HOME_REGION && setting.value != setting.default) {
+        return Ok(());
+    }
+    // The home comes last, because it marks both as done.
+    for (name, value) in [(REGION_COPIES, home.copies.to_string()), (HOME_REGION, home.name.clone())] {
+        config.set(SetConfigRequest { name: name.to_owned(), value: Some(value) }).await?;
+    }
+    Ok(())
+}
+
+fn explain(status: Status) -> Error {
+    let remedy = match status.code() {
+        Code::Unauthenticated | Code::PermissionDenied => "put a valid admin token into the admin's Secret",
+        _ => "see predis ctl cluster status",
+    };
+    Error::check("setup", status.message(), remedy)
+}
