@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import json
 import os
 import re
@@ -11,6 +12,7 @@ import shutil
 import socket
 import ssl
 import threading
+import time
 import urllib.error
 import urllib.request
 from unittest import mock
@@ -25,7 +27,7 @@ MISSING_IMAGE = "registry.example/missing:1"
 GREEN = {"nodes": 3, "image": "predis:2", "cpus": 0.5, "memoryLimit": "1Gi"}
 HOSTILE = ['a"b\'c', "$(PREDIS_NAME) $$ `id`", "x\n---\nkind: Pod", "{{ .Release.Name }}", "a: b # c", "\\", "true", "007"]
 BAD = [
-    {"adminSha256": ""}, {"unknown": 1}, {"monitoring": "x"}, {"drainSeconds": -1}, {"tlsSecret": "a b"},
+    {"adminSha256": "0"}, {"unknown": 1}, {"monitoring": "x"}, {"drainSeconds": -1}, {"tlsSecret": "a b"},
     {"founder": "red"}, {"groups": {"a\nb": GREEN}}, {"rollout": {"to": "red"}}, {"rollout": {"health": 1}},
     {"rollout": {"step": "1%\n- x"}}, {"groups": {"green": {"nodes": 3}}},
     {"groups": {"console": GREEN}}, {"tolerations": [{"efect": "NoSchedule"}]}, {"imagePullSecrets": ["registry"]},
@@ -67,7 +69,7 @@ def control_plane(base, folder):
     token, key, certificate = secrets.token_hex(), folder / "api.key", folder / "api.crt"
     store, peer, server = f"http://127.0.0.1:{base}", f"http://127.0.0.1:{base + 1}", f"https://127.0.0.1:{base + 2}"
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=api", "-keyout", key, "-out", certificate,
-        "-addext", "subjectAltName=IP:127.0.0.1")
+        "-addext", "subjectAltName=IP:127.0.0.1,IP:10.77.0.254", "-addext", "basicConstraints=CA:FALSE")
     (folder / "tokens.csv").write_text(f"{token},admin,1,system:masters\n")
     run("kubectl", "config", "set-cluster", "lab", "--server", server, "--certificate-authority", certificate)
     run("kubectl", "config", "set-credentials", "lab", "--token", token)
@@ -75,18 +77,19 @@ def control_plane(base, folder):
     run("kubectl", "config", "use-context", "lab")
     tls = ssl.create_default_context(cafile=certificate)
 
-    def api(path, method="GET", body=None):
+    def api(path, method="GET", body=None, namespace=NAME):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        path = path if path.startswith("/") else f"/namespaces/{NAME}/{path}"
+        path = path if path.startswith("/") else f"/namespaces/{namespace}/{path}"
         request = urllib.request.Request(f"{server}/api/v1{path}", body and json.dumps(body).encode(),
                                          {"Authorization": f"Bearer {token}", "Content-Type": kind}, method=method)
         with urllib.request.urlopen(request, timeout=30, context=tls) as answer:
             return json.load(answer)
 
+    api.port, api.certificate = base + 2, certificate
     with (
         serving(folder, "etcd", "--data-dir", folder / "etcd", "--listen-client-urls", store,
                 "--advertise-client-urls", store, "--listen-peer-urls", peer),
-        serving(folder, "kube-apiserver", "--etcd-servers", store, "--bind-address=127.0.0.1", "--secure-port", base + 2,
+        serving(folder, "kube-apiserver", "--etcd-servers", store, "--bind-address=0.0.0.0", "--secure-port", base + 2,
                 "--advertise-address=10.77.0.254", "--service-cluster-ip-range=10.78.0.0/24", "--authorization-mode=RBAC",
                 "--tls-cert-file", certificate, "--tls-private-key-file", key, "--token-auth-file", folder / "tokens.csv",
                 "--service-account-issuer", server, "--service-account-key-file", key,
@@ -97,10 +100,15 @@ def control_plane(base, folder):
         with (
             serving(folder, "kube-controller-manager", *common, "--controllers",
                     "statefulset,deployment,replicaset,job,garbagecollector,namespace,serviceaccount,pvc-protection,"
-                    "persistentvolume-binder,disruption"),
+                    "persistentvolume-binder,disruption,cronjob"),
             serving(folder, "kube-scheduler", *common),
         ):
             yield api
+
+
+def secret_data(api, name):
+    """A Secret's values, as bytes."""
+    return {key: base64.b64decode(value) for key, value in api(f"secrets/{name}").get("data", {}).items()}
 
 
 def environment(api, pod):
@@ -108,9 +116,14 @@ def environment(api, pod):
     container, meta, env = pod["spec"]["containers"][0], pod["metadata"], {}
     fields = {"metadata.name": meta["name"], **{f"metadata.labels['{name}']": text for name, text in meta["labels"].items()}}
     for source in container.get("envFrom", []):
-        env.update(api(f"configmaps/{source['configMapRef']['name']}")["data"])
+        if "secretRef" in source:
+            env.update({key: value.decode() for key, value in secret_data(api, source["secretRef"]["name"]).items()})
+        else:
+            env.update(api(f"configmaps/{source['configMapRef']['name']}")["data"])
     for one in container.get("env", []):
-        if "valueFrom" in one:
+        if reference := one.get("valueFrom", {}).get("secretKeyRef"):
+            env[one["name"]] = secret_data(api, reference["name"])[reference["key"]].decode()
+        elif "valueFrom" in one:
             env[one["name"]] = fields.get(one["valueFrom"]["fieldRef"]["fieldPath"], "")
         else:
             env[one["name"]] = re.sub(r"\$\$|\$\((\w+)\)", lambda hit: env.get(hit[1], hit[0]) if hit[1] else "$",
@@ -119,7 +132,7 @@ def environment(api, pod):
 
 
 class Kubelet(threading.Thread):
-    """Starts, probes and stops the namespace's pods, each with a new address, and names them as DNS would.
+    """Starts, probes and stops the pods, each with a new address, and names them as DNS would.
 
     It also provisions the volumes of its storage classes. `programs` maps an image to another binary than the default one.
     """
@@ -144,8 +157,8 @@ class Kubelet(threading.Thread):
 
     def run(self):
         while not self.done.wait(0.5):
-            listed = self.api("pods")["items"]
-            for claim in self.api("persistentvolumeclaims")["items"]:
+            listed = self.api("/pods")["items"]
+            for claim in self.api("/persistentvolumeclaims")["items"]:
                 # The volume may exist already.
                 with contextlib.suppress(urllib.error.HTTPError):
                     self.provision(claim)
@@ -180,21 +193,47 @@ class Kubelet(threading.Thread):
 
     def names(self, listed):
         """(address, name) of all that services select."""
-        for service in self.api("services")["items"]:
-            name, spec = service["metadata"]["name"], service["spec"]
-            for pod in listed:
+        for service in self.api("/services")["items"]:
+            name, namespace, spec = service["metadata"]["name"], service["metadata"]["namespace"], service["spec"]
+            for pod in (pod for pod in listed if pod["metadata"]["namespace"] == namespace):
                 process = self.processes.get(pod["metadata"]["uid"])
                 is_selected = process and spec["selector"].items() <= pod["metadata"]["labels"].items()
                 if is_selected and (process.is_ready or spec.get("publishNotReadyAddresses")):
                     # Only a headless Service gives its pods names of their own.
                     has_own_name = spec["clusterIP"] == "None" and pod["spec"].get("subdomain") == name
                     host = f"{pod['spec']['hostname']}." if has_own_name else ""
-                    yield process.address, f"{host}{name}.{NAME}.svc"
+                    yield process.address, f"{host}{name}.{namespace}.svc"
 
-    def mount(self, volume, path, group):
+    def api_of(self, pod):
+        """The API, within a pod's namespace."""
+        return functools.partial(self.api, namespace=pod["metadata"]["namespace"])
+
+    def project(self, pod, volume, path):
+        """Writes the files of a volume of Secrets that have changed, each in one step."""
+        api, whole, files = self.api_of(pod), volume.get("secret") or volume["projected"], {}
+        for source in whole.get("sources", [volume]):
+            if "serviceAccountToken" in source:
+                token = api(f"serviceaccounts/{pod['spec']['serviceAccountName']}/token", "POST", {"spec": {}})["status"]["token"]
+                files = {"token": token.encode(), "namespace": pod["metadata"]["namespace"].encode(),
+                         "ca.crt": self.api.certificate.read_bytes()}
+            elif secret := source.get("secret"):
+                with contextlib.suppress(*[urllib.error.HTTPError] * secret.get("optional", False)):
+                    data = secret_data(api, secret.get("secretName") or secret["name"])
+                    items = secret.get("items") or [{"key": key, "path": key} for key in data]
+                    files.update({item["path"]: data[item["key"]] for item in items})
+        for name, content in files.items():
+            if not (path / name).exists() or (path / name).read_bytes() != content:
+                (path / name).parent.mkdir(parents=True, exist_ok=True)
+                (path / ".new").write_bytes(content)
+                (path / ".new").chmod(whole["defaultMode"] | 0o440)
+                os.chown(path / ".new", 0, pod["spec"]["securityContext"]["fsGroup"])
+                (path / ".new").replace(path / name)
+
+    def mount(self, pod, volume, path):
         """Fills a folder as the volume would be: root's, and lent to fsGroup."""
+        api, group = self.api_of(pod), pod["spec"]["securityContext"]["fsGroup"]
         if claim := volume.get("persistentVolumeClaim"):
-            uid = self.api(f"persistentvolumeclaims/{claim['claimName']}")["metadata"]["uid"]
+            uid = api(f"persistentvolumeclaims/{claim['claimName']}")["metadata"]["uid"]
             if self.claims.get(path) != uid:
                 shutil.rmtree(path, ignore_errors=True)
                 (path / "lost+found").mkdir(parents=True)
@@ -202,39 +241,43 @@ class Kubelet(threading.Thread):
             run("chmod", "-R", "g+rwX", path)
         elif "configMap" in volume:
             path.mkdir(exist_ok=True)
-            for name, text in self.api(f"configmaps/{volume['configMap']['name']}")["data"].items():
+            for name, text in api(f"configmaps/{volume['configMap']['name']}")["data"].items():
                 (path / name).write_text(text)
-        else:
+        elif "emptyDir" in volume:
             path.mkdir(exist_ok=True)
-            whole = volume.get("secret") or volume["projected"]
-            for source in (one["secret"] for one in whole.get("sources", [volume])):
-                data = self.api(f"secrets/{source.get('secretName') or source['name']}")["data"]
-                for item in source.get("items") or [{"key": key, "path": key} for key in data]:
-                    (path / item["path"]).write_bytes(base64.b64decode(data[item["key"]]))
-                    (path / item["path"]).chmod(whole["defaultMode"] | 0o440)
+            path.chmod(0o777)
+        else:
+            path.mkdir(parents=True, exist_ok=True)
+            self.project(pod, volume, path)
         run("chgrp", "-R", group, path)
 
     def launch(self, pod):
         """Starts a pod's container."""
         name, spec, container = pod["metadata"]["name"], pod["spec"], pod["spec"]["containers"][0]
-        env = environment(self.api, pod)
+        name = name if pod["metadata"]["namespace"] == NAME else f"{pod['metadata']['namespace']}.{name}"
+        env = environment(self.api_of(pod), pod)
+        env.update(KUBERNETES_SERVICE_HOST="10.77.0.254", KUBERNETES_SERVICE_PORT=self.api.port)
         root, address = self.containers.make(name)
         (root / "env").write_text("".join(f"{key}={value}\n" for key, value in env.items()))
+        secret_volumes = []
         for mount in container["volumeMounts"]:
             volume = next(one for one in spec["volumes"] if one["name"] == mount["name"])
-            self.mount(volume, root / mount["mountPath"][1:], spec["securityContext"]["fsGroup"])
+            self.mount(pod, volume, root / mount["mountPath"][1:])
+            if "secret" in volume or "projected" in volume:
+                secret_volumes.append((volume, root / mount["mountPath"][1:]))
         (root / "usr/bin/predis").unlink()
         os.link(self.programs.get(container["image"], self.containers.folder / "image/system/usr/bin/predis"),
                 root / "usr/bin/predis")
-        words = [ENTER[1], root, "predis", *container.get("args", ["server"])]
+        words = [ENTER[1], root, *container.get("command", ["predis"]), *container.get("args", ["server"])]
         process = lab.Process(ENTER[0], words, self.containers.folder / f"{name}.log")
         process.address, process.is_ready, process.is_ending = address, False, False
+        process.secret_volumes, process.refreshed_at = secret_volumes, time.monotonic()
         process.start()
         return process
 
     def tend(self, pod):
         """One step of a pod's life."""
-        meta, path = pod["metadata"], f"pods/{pod['metadata']['name']}"
+        meta, path = pod["metadata"], f"/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
         process = self.processes.get(meta["uid"])
         if not process and "deletionTimestamp" in meta:
             self.api(path, "DELETE", {"gracePeriodSeconds": 0, "preconditions": {"uid": meta["uid"]}})
@@ -259,6 +302,10 @@ class Kubelet(threading.Thread):
             ready = {"type": "Ready", "status": "True", "lastTransitionTime": run("date", "-u", "+%FT%TZ").strip()}
             self.api(f"{path}/status", "PATCH", {"status": {"phase": "Running", "conditions": [ready]}})
             process.is_ready = True
+        elif time.monotonic() > process.refreshed_at + 5:
+            process.refreshed_at = time.monotonic()
+            for volume, folder in process.secret_volumes:
+                self.project(pod, volume, folder)
 
     def end(self, process, grace_s):
         """SIGTERM, and SIGKILL after the grace period."""
@@ -346,7 +393,7 @@ def chart(_, base, folder, checks):
         checks.that("console is not running" in notes and not get("deployments"), f"missing Secrets are named: {notes}")
         (blue,) = (one["spec"] for one in get("statefulsets"))
         size = blue["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
-        checks.that(size == "5Gi", f"Helm alone keeps the volume size, which is immutable: {size}")
+        checks.that(size == "16Gi", f"Helm alone keeps the volume size, which is immutable: {size}")
         grace_s = blue["template"]["spec"]["terminationGracePeriodSeconds"]
         checks.that(grace_s == 120 + 120 + 2048, f"the grace period follows the memory: {grace_s}")
 

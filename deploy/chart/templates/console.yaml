@@ -1,29 +1,25 @@
+{{- include "predis.load" . }}
 {{- with .Values.console }}
-{{- $tokenSecret := dict "root" $ "name" .tokenSecret }}
+{{- $tokenSecret := dict "root" $ "name" $.predis.secrets.console }}
 {{- if and .enabled (not (include "predis.isSecretMissing" $tokenSecret)) }}
-{{- $name := print $.Release.Name "-console" }}
-{{- if gt (len $name) 52 }}
-{{- fail "RELEASE-console must have at most 52 characters, or Kubernetes cannot label its pod" }}
-{{- end }}
-{{- $labels := printf "app.kubernetes.io/name: predis-console\napp.kubernetes.io/instance: %q" $.Release.Name }}
+{{- $name := print $.predis.name "-console" }}
+{{- $object := dict "root" $ "name" $name "kind" "console" }}
+{{- $labels := include "predis.selector" (list $ "console") }}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- $labels | nindent 4 }}
+{{ include "predis.metadata" (merge (dict "labels" (dict "predis/job" "predis-console")) $object) }}
 spec:
+  {{- include "predis.service" $ | nindent 2 }}
   selector: {{- $labels | nindent 4 }}
   ports:
     - {name: {{ if .tlsSecret }}https{{ else }}http{{ end }}, port: 8889}
     - {name: metrics, port: 9090}
+{{- if $.Values.networkPolicy.enabled }}
 ---
 # Adds to the release's policy, under which only `kubectl port-forward` reaches the console, and scrapers its metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
+{{ include "predis.metadata" $object }}
 spec:
   podSelector:
     matchLabels: {{- $labels | nindent 6 }}
@@ -38,23 +34,19 @@ spec:
   {{- if and .config .egress }}
   egress: {{ toJson .egress }}
   {{- end }}
+{{- end }}
 {{- with .config }}
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
+{{ include "predis.metadata" $object }}
 data:
   ops.toml: {{ toJson . }}
 {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace | quote }}
-  annotations: {{- include "predis.unchecked" $ | nindent 4 }}
+{{ include "predis.metadata" (merge (dict "annotations" (include "predis.unchecked" $ | fromYaml)) $object) }}
 spec:
   serviceName: {{ $name }}
   replicas: 1
@@ -63,16 +55,11 @@ spec:
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
-    metadata:
-      labels: {{- $labels | nindent 8 }}
-      annotations:
-        predis/secret-version: {{ include "predis.secretVersion" $tokenSecret }}
-        predis/config-version: {{ .config | default "" | sha256sum | quote }}
-        {{- if eq $.Values.monitoring "datadog" }}
-        {{- include "predis.datadogCheck" "console" | nindent 8 }}
-        {{- end }}
+    {{- $annotations := dict "predis/secret-version" (include "predis.secretVersion" $tokenSecret) }}
+    {{- $_ := set $annotations "predis/config-version" (sha256sum .config) }}
+    {{- include "predis.serviceMetadata" (merge (dict "annotations" $annotations) $object) | nindent 4 }}
     spec:
-      {{- include "predis.pod" $ | nindent 6 }}
+      {{- include "predis.pod" $object | nindent 6 }}
       {{- with .serviceAccountName }}
       serviceAccountName: {{ . | quote }}
       {{- end }}
@@ -84,7 +71,7 @@ spec:
             - ops
             {{- include "predis.clientArgs" $ | nindent 12 }}
             - --state=/data/ops.json
-            - --listen=0.0.0.0:8889
+            - --listen={{ $.predis.listen }}:8889
             {{- if .tlsSecret }}
             - --console-certificate=/tls/tls.crt
             - --console-key=/tls/tls.key
@@ -99,7 +86,7 @@ spec:
             {{- end }}
           env:
             # An older image ignores this variable, but would reject the flag.
-            - {name: PREDIS_CONSOLE_METRICS, value: "0.0.0.0:9090"}
+            - {name: PREDIS_CONSOLE_METRICS, value: "{{ $.predis.listen }}:9090"}
             {{- range $variable, $value := .env }}
             - {name: {{ $variable | quote }}, value: {{ replace "$" "$$" $value | quote }}}
             {{- end }}
@@ -126,12 +113,7 @@ spec:
             - {name: exporters, mountPath: /exporters, readOnly: true}
             {{- end }}
       volumes:
-        - name: secrets
-          projected:
-            defaultMode: 0440
-            sources:
-              - secret: {name: {{ .tokenSecret | quote }}, items: [{key: token, path: token}]}
-              - secret: {name: {{ $.Values.tlsSecret | quote }}, items: [{key: ca.crt, path: ca.crt}]}
+        {{- include "predis.clientVolume" (list $ "console" "token") | nindent 8 }}
         {{- with .tlsSecret }}
         - name: tls
           secret: {secretName: {{ . | quote }}, defaultMode: 0440}

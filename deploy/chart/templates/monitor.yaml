@@ -1,19 +1,17 @@
+{{- include "predis.load" . }}
 {{- if and (eq .Values.monitoring "prometheus") (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
-{{- /* `helm upgrade --reuse-values` does not supply the defaults of values that an earlier chart lacked. */}}
-{{- $monitor := .Values.serviceMonitor | default dict }}
-{{- $rule := .Values.prometheusRule | default dict }}
-{{- $labels := merge (dict) ($monitor.labels | default dict) (include "predis.labels" . | fromYaml) }}
+{{- $name := .predis.name }}
+{{- $monitor := .Values.serviceMonitor }}
+{{- $rule := .Values.prometheusRule }}
+{{- $services := .predis.services }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ .Release.Name | quote }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{ toJson $labels }}
+{{ include "predis.metadata" (dict "root" $ "name" $name "kind" "nodes" "labels" $monitor.labels) }}
 spec:
   # The alert rules expect job="predis".
-  jobLabel: app.kubernetes.io/name
+  jobLabel: predis/job
   selector:
-    matchLabels: {{- include "predis.labels" . | nindent 6 }}
+    matchLabels: {{- include "predis.selector" (list $ "nodes") | nindent 6 }}
   endpoints:
     - port: metrics
       scheme: https
@@ -23,28 +21,17 @@ spec:
       tlsConfig:
         serverName: member.predis.internal
         ca:
-          secret: {name: {{ .Values.tlsSecret | quote }}, key: ca.crt}
-{{- $services := list }}
-{{- range list "console" "trainer" }}
-{{- if dig . "enabled" false $.Values.AsMap }}
-{{- $services = append $services . }}
-{{- end }}
-{{- end }}
+          secret: {name: {{ .predis.secrets.tls | quote }}, key: ca.crt}
 {{- range $services }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $.Release.Name }}-{{ . }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{ toJson $labels }}
+{{ include "predis.metadata" (dict "root" $ "name" (print $name "-" .) "kind" "nodes" "labels" $monitor.labels) }}
 spec:
   # The alert rules expect job="predis-{{ . }}".
-  jobLabel: app.kubernetes.io/name
+  jobLabel: predis/job
   selector:
-    matchLabels:
-      app.kubernetes.io/name: predis-{{ . }}
-      app.kubernetes.io/instance: {{ $.Release.Name | quote }}
+    matchLabels: {{- include "predis.selector" (list $ .) | nindent 6 }}
   endpoints:
     - port: metrics
       {{- with $monitor.interval }}
@@ -53,15 +40,15 @@ spec:
 {{- end }}
 {{- if $rule.enabled }}
 {{- /* Deployments share a Prometheus. Unscoped rules would fire once for each, and one's metrics would hide another's outage. */}}
-{{- $scope := printf `job="predis", namespace=%q, service="%s-nodes"` .Release.Namespace .Release.Name }}
+{{- $scope := printf `job="predis", namespace=%q, service="%s-nodes"` .Release.Namespace $name }}
 {{- $alerts := .Files.Get "alerts.yml" | fromYaml }}
 {{- $groups := list }}
 {{- range $group := $alerts.groups }}
-{{- /* The group of a disabled console or trainer is left out, because it would take the removal for an outage. */}}
+{{- /* The group of a disabled service is left out, because it would take the removal for an outage. */}}
 {{- $service := trimPrefix "predis-" .name }}
 {{- if or (eq .name "predis") (has $service $services) }}
 {{- $job := printf `job="predis-%s"` $service }}
-{{- $serviceScope := printf `%s, namespace=%q, service="%s-%s"` $job $.Release.Namespace $.Release.Name $service }}
+{{- $serviceScope := printf `%s, namespace=%q, service="%s-%s"` $job $.Release.Namespace $name $service }}
 {{- range .rules }}
 {{- $_ := set . "expr" (.expr | replace $job $serviceScope | replace `job="predis"` $scope | replace `job=~".*"` $scope) }}
 {{- end }}
@@ -71,10 +58,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ .Release.Name | quote }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{ merge (dict) ($rule.labels | default dict) $labels | toJson }}
+{{ include "predis.metadata" (dict "root" $ "name" $name "kind" "nodes" "labels" (merge (dict) $rule.labels $monitor.labels)) }}
 spec:
   groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}

@@ -1,49 +1,35 @@
-# A headless Service gives each pod a DNS name, even before the pod is ready. Nodes use these names to find each other.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ .Release.Name }}-nodes
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "predis.labels" . | nindent 4 }}
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: {{- include "predis.labels" . | nindent 4 }}
-  ports:
-    - {name: tcp-resp, port: 6379}
-    - {name: tcp-grpc, port: 7379}
-    - {name: metrics, port: 9090}
----
-# The entry point for clients. It selects only the `founder` group, so that a group being rolled out gets no more than
-# its share of the traffic.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ .Release.Name | quote }}
-  namespace: {{ .Release.Namespace | quote }}
-spec:
-  selector:
-    {{- include "predis.labels" . | nindent 4 }}
-    app.kubernetes.io/component: {{ .Values.founder | quote }}
-  ports:
-    - {name: tcp-resp, port: 6379}
-    - {name: tcp-proxy, port: 6380}
-    - {name: tcp-grpc, port: 7379}
----
-# This policy applies to all pods of the release, so it also lets the console and the trainer reach the nodes, and
-# scrapers reach their metrics.
+{{- include "predis.load" . }}
+{{- if .Values.networkPolicy.enabled }}
+{{- $nodes := include "predis.selector" (list $ "nodes") }}
+{{- $names := list .predis.app }}
+{{- range list "console" "trainer" "backup" "job" }}
+{{- $names = append $names (print $.predis.app "-" .) }}
+{{- end }}
+{{- $clientPorts := list }}
+{{- range include "predis.clientPorts" . | fromYamlArray }}
+{{- $clientPorts = append $clientPorts (pick . "port") }}
+{{- end }}
+{{- /* The own region counts too, because its nodes also reach each other at their advertised addresses. */}}
+{{- $peers := list }}
+{{- range .Values.region.all }}
+{{- range .cidrs }}
+{{- $peers = append $peers (dict "ipBlock" (dict "cidr" .)) }}
+{{- end }}
+{{- end }}
+# This policy applies to the pods of this chart, and not to those of a parent chart. It also lets the console, the trainer
+# and the Jobs reach the nodes, and scrapers reach the metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ .Release.Name | quote }}
-  namespace: {{ .Release.Namespace | quote }}
+{{ include "predis.metadata" (dict "root" $ "name" .predis.name "kind" "nodes") }}
 spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/instance: {{ .Release.Name | quote }}
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: {{ toJson $names }}}
   policyTypes: [Ingress, Egress]
   ingress:
-    - ports: [{port: 6379}, {port: 6380}, {port: 7379}]
+    - ports: {{ toJson $clientPorts }}
       from:
         - podSelector: {}
         - namespaceSelector:
@@ -52,8 +38,27 @@ spec:
       from:
         - namespaceSelector:
             matchLabels: {kubernetes.io/metadata.name: {{ .Values.monitoringNamespace | quote }}}
+    {{- if .predis.isStandalone }}
+    - ports: [{port: 6381}]
+      from:
+        - podSelector:
+            matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: {{ toJson $names }}}]
+    {{- end }}
+    {{- with $peers }}
+    - {ports: {{ toJson $clientPorts }}, from: {{ toJson . }}}
+    {{- end }}
+    {{- range .Values.networkPolicy.extraIngress }}
+    - {{ toJson . }}
+    {{- end }}
   egress:
     - to:
         - podSelector:
-            matchLabels: {{- include "predis.labels" . | nindent 14 }}
+            matchLabels: {{- $nodes | nindent 14 }}
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- with $peers }}
+    - {ports: {{ toJson $clientPorts }}, to: {{ toJson . }}}
+    {{- end }}
+    {{- range .Values.networkPolicy.extraEgress }}
+    - {{ toJson . }}
+    {{- end }}
+{{- end }}

@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 
 const VALUES: Texts = embedded!("templates/": "values.yaml");
 const CHART: Texts = embedded!("chart/":
-    "Chart.yaml", "values.yaml", "values.schema.json", "templates/_helpers.tpl", "templates/NOTES.txt",
-    "templates/console.yaml", "templates/monitor.yaml", "templates/network.yaml", "templates/nodes.yaml",
-    "templates/rollout.yaml", "templates/settings.yaml", "templates/trainer.yaml");
+    "Chart.yaml", "values.yaml", "defaults.yaml", "values.schema.json", "templates/NOTES.txt",
+    "templates/_context.tpl", "templates/_helpers.tpl", "templates/_jobs.tpl", "templates/backup.yaml",
+    "templates/certificate.yaml", "templates/config.yaml", "templates/console.yaml", "templates/monitor.yaml",
+    "templates/network.yaml", "templates/nodes.yaml", "templates/rollout.yaml", "templates/scale-in.yaml",
+    "templates/secrets.yaml", "templates/services.yaml", "templates/settings.yaml", "templates/setup.yaml",
+    "templates/trainer.yaml");
 
 /// In the source tree, the chart's `alerts.yml` is a symbolic link to this file.
 const ALERTS: &str = include_str!("../../../ops/monitoring/alerts.yml");
