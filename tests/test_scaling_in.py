@@ -41,7 +41,16 @@ def test_a_rolling_restart_of_a_full_cache_does_not_wait_for_drains(lab):
         node.start()
         cluster.wait_replicated()
     assert "the replicas do not fit on the other nodes" in cluster[0].log()
-    assert wait_until(cluster[0].client.dbsize, "all slots are served") >= 0.9 * keys
+    assert wait_until(cluster[0].client.dbsize, "all slots are served") == keys
+
+
+def test_nor_does_a_node_whose_keys_may_not_be_evicted(lab):
+    cluster = start(lab, 3, *DRAIN, policy="noeviction")
+    fill(cluster[0].client, 4600, size=VALUE_BYTES)
+    cluster.wait_replicated()
+    cluster[2].stop()
+    assert "the replicas do not fit on the other nodes" in cluster[2].log()
+    assert wait_until(cluster[0].client.dbsize, "all slots are served") == 4600
 
 
 def test_a_full_cache_evicts_so_that_nodes_can_leave(lab):

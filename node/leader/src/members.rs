@@ -16,6 +16,22 @@ pub fn declared_itself_down(state: &ClusterState, member: &Member) -> bool {
     state.audit().iter().rev().find(down).is_some_and(|entry| entry.actor == node_actor(member.id))
 }
 
+/// If `member` is draining because it was signalled to stop, returns the position of that change in the audit log.
+pub fn own_drain(state: &ClusterState, member: &Member) -> Option<usize> {
+    if member.mode != Mode::Draining {
+        return None;
+    }
+    let subject = format!("node {} {}", member.id, Mode::Draining);
+    let (position, entry) = state.audit().iter().enumerate().rfind(|(_, entry)| entry.subject == subject)?;
+    (entry.actor == node_actor(member.id)).then_some(position)
+}
+
+/// Returns true if `member` drains before a stop, but keeps its replicas because a cache is full. Hardly any would fit elsewhere, and
+/// after a restart those few could move back only by evicting keys.
+pub fn stops_in_place(state: &ClusterState, member: &Member) -> bool {
+    own_drain(state, member).is_some() && state.tenants().values().any(|tenant| tenant.full_cache)
+}
+
 /// Returns the live member that has taken the name or the address of the dead `member`, as a node does after it has lost its disk.
 pub fn replacement(state: &ClusterState, member: &Member) -> Option<NodeId> {
     let mut later =

@@ -13,7 +13,7 @@
 //! If `home-region` is set, all of this applies to that region's members. Every other region gets its own asynchronous replicas.
 //! Those may lack acknowledged writes, so a partition that survives only there waits for an operator.
 
-use crate::{Settings, regions, survey::Survey, vacancy::Resumption};
+use crate::{Settings, members::stops_in_place, regions, survey::Survey, vacancy::Resumption};
 use predis_meta::{
     ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_ASSIGNED_REPLICAS,
 };
@@ -51,6 +51,8 @@ pub struct Planner {
     /// Each partition's assigned nodes from before one went down or was quarantined. They are reassigned when it returns, as it
     /// may still have the data, and because another assignment may not fit on full nodes.
     displaced: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// The draining nodes that [keep their replicas](stops_in_place).
+    stopping_in_place: BTreeSet<NodeId>,
     /// The nodes that have renewed their leases recently. With `None`, all count as alive.
     pub alive: Option<BTreeSet<Replica>>,
     /// What the leader last learned by querying the replicas of partitions without a primary.
@@ -65,7 +67,8 @@ impl Planner {
     fn is_eligible(&self, member: &Member) -> bool {
         // A stopping node that is not allowed to save its keys must move its partitions to other nodes.
         let must_drain = member.stopping && !self.settings.may_save;
-        !self.is_absent(member) && member.mode == Mode::Active && !must_drain && !member.disk_failing
+        let is_active = member.mode == Mode::Active || self.stopping_in_place.contains(&member.id);
+        !self.is_absent(member) && is_active && !must_drain && !member.disk_failing
     }
 
     /// Returns true if a member is down or quarantined, and so is expected to take its partitions back.
@@ -108,6 +111,12 @@ impl Planner {
 pub fn plan(state: &ClusterState, planner: &mut Planner) -> Plan {
     let Some(cluster) = state.cluster() else { return Plan::default() };
     let mut plan = Plan::default();
+    planner.stopping_in_place = state
+        .nodes()
+        .values()
+        .filter(|member| stops_in_place(state, member))
+        .map(|member| member.id)
+        .collect();
     planner.track_displaced(state, cluster.copies);
     let targets = targets(state, cluster.copies, planner);
     for ((id, partition), target) in (0..).map(PartitionId).zip(state.partitions()).zip(targets) {
@@ -149,8 +158,9 @@ fn next_primary(
     let can_take_over = |node: &NodeId| *node != primary && is_in_sync(partition, *node);
     if !has_failing_disk(state, primary) {
         // The preferred node's full sync may never fit, and a node that is about to stop must not be a primary.
-        let is_active = state.node(primary).is_some_and(|member| member.mode == Mode::Active);
-        let candidates = if is_active { 1 } else { target.home.len() };
+        let is_going = !target.home.contains(&primary)
+            && state.node(primary).is_some_and(|member| member.mode != Mode::Active);
+        let candidates = if is_going { target.home.len() } else { 1 };
         return target.home.iter().copied().take(candidates).find(can_take_over);
     }
     // A primary with a failing disk rejects writes, so any healthy in-sync replica will do, even if it is not the preferred one.

@@ -6,7 +6,8 @@
 
 use crate::{NodeState, full_syncs, redundancy::successors};
 use predis_io::Pending;
-use predis_meta::{Action, AuditEntry, ClusterState, Member, Mode, PartitionState, node_actor};
+use predis_leader::members::{own_drain, stops_in_place};
+use predis_meta::{Action, ClusterState, Member, Mode, PartitionState, node_actor};
 use predis_types::NodeId;
 use std::time::Duration;
 
@@ -21,20 +22,13 @@ fn can_drain(state: &ClusterState, me: NodeId) -> bool {
         && state.cluster().is_some_and(|cluster| successors(state, me).len() >= cluster.copies.into())
 }
 
-/// Returns the position and the audit entry of a node's last drain.
-fn last_drain(state: &ClusterState, node: NodeId) -> Option<(usize, &AuditEntry)> {
-    let subject = format!("node {node} {}", Mode::Draining);
-    state.audit().iter().enumerate().rfind(|(_, entry)| entry.subject == subject)
-}
-
 /// Returns true if a partition would have no in-sync replica without `me` and the nodes that began to stop before it.
 fn is_last_holder(state: &ClusterState, me: NodeId) -> bool {
-    let position = |node| last_drain(state, node).map(|(position, _)| position);
-    let mine = position(me);
+    let mine = state.node(me).and_then(|member| own_drain(state, member));
     let goes_first = |member: &&Member| {
         member.id == me
             || member.stopping
-            || end_draining(state, member.id).is_some() && position(member.id) < mine
+            || own_drain(state, member).is_some_and(|theirs| Some(theirs) < mine)
     };
     let going: Vec<NodeId> = state.nodes().values().filter(goes_first).map(|member| member.id).collect();
     let is_at_risk = |partition: &PartitionState| {
@@ -69,25 +63,32 @@ pub fn drain(node: &NodeState) -> Pending<'_, ()> {
     })
 }
 
-/// Waits until all full syncs lack memory, and the other nodes can serve every partition.
+/// Waits until no replica can move, and the other nodes can serve every partition.
 async fn wait_until_blocked(node: &NodeState) {
-    let mut blocked_polls = 0;
-    while blocked_polls < BLOCKED_POLLS || is_last_holder(&node.meta.published().state, node.node()) {
+    let id = node.node();
+    let (mut blocked_polls, mut has_warned) = (0, false);
+    loop {
+        let state = node.meta.published().state;
+        if blocked_polls >= BLOCKED_POLLS
+            || state.node(id).is_some_and(|member| stops_in_place(&state, member))
+        {
+            if !is_last_holder(&state, id) {
+                return;
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    "this node has the last replicas of some partitions: waiting until others have room for them"
+                );
+            }
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
         let syncs = full_syncs::query(&node.meta, node.round_trip).await;
         let is_blocked = !syncs.is_empty() && syncs.iter().all(|sync| sync.no_room);
         blocked_polls = if is_blocked { blocked_polls + 1 } else { 0 };
-        if blocked_polls == BLOCKED_POLLS && is_last_holder(&node.meta.published().state, node.node()) {
-            tracing::warn!(
-                "this node has the last replicas of some partitions: waiting until others have room for them"
-            );
-        }
     }
 }
 
 /// Returns the action that reactivates a node which drained itself. A drain that an operator requested stays in effect.
 pub fn end_draining(state: &ClusterState, node: NodeId) -> Option<Action> {
-    state.node(node).filter(|member| member.mode == Mode::Draining)?;
-    let (_, entry) = last_drain(state, node)?;
-    (entry.actor == node_actor(node)).then_some(Action::SetMode { node, mode: Mode::Active })
+    own_drain(state, state.node(node)?).map(|_| Action::SetMode { node, mode: Mode::Active })
 }
