@@ -349,3 +349,21 @@ tests:
           - {labels: '{namespace="failing"}', value: 1}
           - {labels: '{namespace="gone"}', value: 1}
           - {labels: '{namespace="unstarted"}', value: 1}
+
+  - name: the other certificates expire too, and a renewal may be invalid
+    interval: 1m
+    input_series:
+      - {series: 'predis_tls_port_certificate_expires_timestamp_seconds', values: 1210500x50}
+      - {series: 'predis_tls_ca_expires_timestamp_seconds', values: 5184900x50}
+      - {series: 'predis_tls_reload_failing', values: 0x10 1x40}
+      - {series: 'predis_console_certificate_expires_timestamp_seconds{job="predis-console", namespace="https"}', values: 1210500x50}
+      - {series: 'predis_console_certificate_expires_timestamp_seconds{job="predis-console", namespace="http"}', values: 0x50}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname=~".*(Certificate|Ca).*", alertstate="firing"}', eval_time: 12m}
+      - expr: count by (alertname, namespace) (ALERTS{alertname=~".*(Certificate|Ca).*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="PredisCertificateExpires"}', value: 1}
+          - {labels: '{alertname="PredisCaExpires"}', value: 1}
+          - {labels: '{alertname="PredisCertificateRejected"}', value: 1}
+          - {labels: '{alertname="PredisConsoleCertificateExpires", namespace="https"}', value: 1}

@@ -126,10 +126,21 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A node's clock offset is over half the limit at which it loses its lease"}
       - alert: PredisCertificateExpires
-        expr: predis_tls_certificate_expires_timestamp_seconds{job=~".*"} - time() < 14 * 86400
+        expr: >-
+          predis_tls_certificate_expires_timestamp_seconds{job=~".*"} - time() < 14 * 86400
+          or predis_tls_port_certificate_expires_timestamp_seconds{job=~".*"} - time() < 14 * 86400
         for: 0s
         labels: {severity: warning}
         annotations: {summary: "A certificate expires within 14 days"}
+      - alert: PredisCaExpires
+        expr: predis_tls_ca_expires_timestamp_seconds{job=~".*"} - time() < 60 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "A CA's certificate expires within 60 days"}
+      - alert: PredisCertificateRejected
+        expr: predis_tls_reload_failing{job=~".*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A node's TLS files have changed but are invalid, so it could not restart"}
       - alert: PredisNoTrainer
         expr: >-
           max by (job, namespace, service) (predis_trainer_active{job=~".*"}) == 0
@@ -161,6 +172,10 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "The console cannot be scraped: incidents, remediation and exports may have stopped"}
+      - alert: PredisConsoleCertificateExpires
+        expr: (predis_console_certificate_expires_timestamp_seconds{job="predis-console"} > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "The console's certificate expires within 14 days"}
   - name: predis-trainer
     interval: 15s
     rules:
