@@ -61,7 +61,8 @@ install_service_files() {
         extract "$secret" ".console[\"$file\"]" "console/$file" || return
     done
     if [ -n "${CLOUDWATCH_REGION:-}" ] && ! grep -Eq '^\s*(\[\[\s*export\s*\]\]|export\s*=)' "$home/console/ops.toml"; then
-        printf '[[export]]\nto = "cloudwatch"\nregion = "%s"\n' "$CLOUDWATCH_REGION" >>"$home/console/ops.toml"
+        printf '[[export]]\nto = "cloudwatch"\ncredentials = "instance-role"\nregion = "%s"\n' "$CLOUDWATCH_REGION" \
+            >>"$home/console/ops.toml"
     fi
 }
 

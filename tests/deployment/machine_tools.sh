@@ -20,6 +20,10 @@ docker_run() {
     else
         until [ "$1" = trainer ] || [ "$1" = ops ]; do shift; done
         [ "$1" = trainer ] || set -- "$@" --listen "$ADDRESS:8889"
+        # The default export is the file's last table. These lines point it at mocks, so that nothing reaches a real service.
+        if [ "$1" = ops ] && grep -q '^to = "cloudwatch"' console/ops.toml; then
+            cat "$CLOUD/cloudwatch.toml" >>console/ops.toml || return
+        fi
     fi
     (cd console 2>/dev/null || true; contained "$@") </dev/null &>>"$NODE_HOME-$name.log" &
     echo $! >"$name.pid"

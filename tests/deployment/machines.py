@@ -18,6 +18,7 @@ import redis
 
 from harness import wait_until
 from harness.tools import require_program
+from ops.aws import Account
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 TOOLS = ["aws", "chown", "curl", "dnf", "docker", "sleep", "systemctl"]
@@ -38,9 +39,9 @@ class Cloud:
         for tool in TOOLS:
             (self.directory / "bin" / tool).symlink_to(Path(__file__).with_name("machine_tools.sh"))
         self.deploy("--host", ",".join(self.addresses), *flags)
-        # Without this, a console on AWS would ask the instance metadata service for credentials.
-        (self.folder / "console/ops.toml").write_text("export = []\n")
-        self.deploy()
+        self.aws = Account(lab, identity_file=None)
+        mocks = f'url = "{self.aws.cloudwatch.url}"\nmetadata_url = "{self.aws.metadata.url}"\n'
+        (self.directory / "cloudwatch.toml").write_text(mocks)
         self.store_secret()
 
     def predis(self, *words):

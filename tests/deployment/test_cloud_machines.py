@@ -2,12 +2,14 @@
 
 import hashlib
 import json
+import os
+import re
+import subprocess
 
 import pytest
 import redis
 
-from harness import wait_until
-from harness.waiting import assert_stays
+from harness import assert_stays, wait_until
 from ops.mocks import Mock
 
 from .machines import Cloud
@@ -64,9 +66,51 @@ def test_running_instances_apply_a_rotation_unless_its_certificate_is_invalid(st
     assert [machine.read("predis.pid") for machine in machines] == node_pids
 
 
+def test_a_rotation_on_aws_ends_when_an_instance_has_reported_it(lab, stack):
+    # Replies to `predis deploy` as AWS would. The instance's report is what the test writes to the file `reported`.
+    tool = lab.directory / "bin/aws"
+    tool.parent.mkdir()
+    tool.write_text(f'#!/bin/sh\nif [ "$2" = get-parameter ]; then touch ../polled; cat {lab.directory}/reported; fi\n')
+    tool.chmod(0o755)
+    (lab.directory / "reported").write_text("the digest of the old token")
+    old_token = stack.token("app")
+    command = [lab.binary, "deploy", "--customer-id", "acme", "--out", lab.directory, "--rotate"]
+    deploy = lab.spawn("deploy", *command, env={"PATH": f"{tool.parent}:{os.environ['PATH']}"})
+    wait_until((lab.directory / "polled").exists, "the command waits for an instance")
+    assert (stack.folder / "tokens/app.token").read_text().strip() == old_token
+    (lab.directory / "reported").write_text(hashlib.sha256(stack.token("admin").encode()).hexdigest())
+    assert deploy.wait(60) == 0
+    assert (stack.folder / "tokens/app.token").read_text().strip() == stack.token("app") != old_token
+
+
+def test_an_instance_stops_once_another_member_confirms_a_leave_that_timed_out(stack):
+    function = re.search(r"^leave_on_termination\(\) \{.*?^\}", stack.user_data(), re.MULTILINE | re.DOTALL)[0]
+    stubs = """
+        metadata() { echo Terminated; }; aws() { echo 3; }; sleep() { :; }; docker() { echo "docker $*"; }
+        ctl() {
+            if [ "$2" = leave ]; then echo leave; false
+            elif [ "$via" = other:7379 ]; then echo '{"nodes": [{"name": "other"}]}'
+            elif [ -z "$via" ]; then echo '{"nodes": [{"name": "me"}, {"name": "lost", "grpc_addr": "lost:7379"},
+                                                      {"name": "other", "grpc_addr": "other:7379"}]}'
+            fi
+        }
+    """
+    script = f"{stubs}\n{function}\nPREDIS_NAME=me leave_on_termination"
+    output = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True, timeout=60).stdout
+    assert [line for line in output.splitlines() if line != "3"] == ["leave", "docker stop predis"]
+
+
 def test_one_console_exports_and_another_takes_over(lab, stack):
     machines = start_instances(stack, 3)
     wait_until(lambda: sum(machine.runs("predis-console") for machine in machines) == 1, "one console runs")
+
+    def has_reached_cloudwatch():
+        bodies = [request.body.decode() for request in list(stack.aws.cloudwatch.requests)]
+        return any("predis.nodes_up" in body and "Value=acme-predis" in body for body in bodies)
+
+    wait_until(has_reached_cloudwatch, "CloudWatch has metrics by default")
+    assert stack.aws.keys_used("instance") and not stack.aws.faults
+
     new_relic = Mock(lab)
     (stack.folder / "console/newrelic.key").write_text("key\n")
     export = f'export = [{{ to = "newrelic", key_file = "newrelic.key", account = 1, url = "{new_relic.url}" }}]'
