@@ -31,7 +31,7 @@ fn samples(field: &Field) -> [&'static str; 3] {
         "maxmemory_clients" => ["0", "10%", "8 GB"],
         "weight" => ["1", "10000", "50"],
         "copies" => ["1", "5", "3"],
-        "round_trip_ms" | "drain_timeout" => ["0", "500", "200"],
+        "round_trip_ms" | "drain_timeout" | "forget_stopped_after" => ["0", "500", "200"],
         "partitions" => ["1", "16384", "512"],
         "policy" => ["lru", "fifo", "lru"],
         "ack" => ["quorum", "async", "quorum"],
