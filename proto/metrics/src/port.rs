@@ -1,10 +1,9 @@
 //! The metrics port of the trainer, the console and the backup schedule. It is served by the same code as a node's, and needs no token either.
 
 use crate::http::{Pages, serve};
-use anyhow::Context;
 use http::uri::Authority;
 use predis_io::{Binder, Listener, system::Tcp};
-use std::{str::FromStr, sync::Arc};
+use std::{io, str::FromStr, sync::Arc};
 use tokio::sync::watch;
 
 /// The value of a `--metrics` flag.
@@ -32,15 +31,22 @@ fn is_host_and_port(text: &str) -> bool {
     text.parse().is_ok_and(|addr: Authority| !addr.host().is_empty() && addr.port_u16().is_some())
 }
 
+/// The address of a `--metrics` flag cannot be bound.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {addr} (--metrics)")]
+pub struct BindError {
+    addr: String,
+    source: io::Error,
+}
+
 /// A bound metrics port.
 pub struct MetricsPort(Box<dyn Listener>);
 
 impl MetricsPort {
     /// Binds the address that the operator has asked for. Returns `None` for `off`.
-    pub async fn bind(address: &MetricsAddress) -> anyhow::Result<Option<MetricsPort>> {
+    pub async fn bind(address: &MetricsAddress) -> Result<Option<MetricsPort>, BindError> {
         let MetricsAddress::At(addr) = address else { return Ok(None) };
-        let listener =
-            Tcp.bind(addr).await.with_context(|| format!("cannot listen on {addr} (--metrics)"))?;
+        let listener = Tcp.bind(addr).await.map_err(|source| BindError { addr: addr.clone(), source })?;
         Ok(Some(MetricsPort(listener)))
     }
 
