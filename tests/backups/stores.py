@@ -57,7 +57,7 @@ class Store:
 class SeaweedFs:
     """An S3 server with the users `admin` and `reader`. With `is_public`, it has no users, and serves every request."""
 
-    def __init__(self, lab: Lab, data_dir: Path | None = None, is_public: bool = False) -> None:
+    def __init__(self, lab: Lab, *more_flags: str, data_dir: Path | None = None, is_public: bool = False) -> None:
         directory = lab.directory / "weed"
         directory.mkdir()
         everything = ["Admin", "Read", "Write", "List"]
@@ -72,7 +72,8 @@ class SeaweedFs:
         sizes = ["-volume.max=100", "-master.volumeSizeLimitMB=256", "-volume.minFreeSpace=0"]
         flags = [f"-dir={data_dir or directory}", "-ip=127.0.0.1", "-master.telemetry=false", "-s3"]
         flags.append("-s3.iam=false" if is_public else f"-s3.config={directory}/s3.json")
-        lab.spawn("weed", require_program("weed"), "server", *flags, *ports, *sizes, env={"AWS_EC2_METADATA_DISABLED": "true"})
+        flags += [*ports, *sizes, *more_flags]
+        lab.spawn("weed", require_program("weed"), "server", *flags, env={"AWS_EC2_METADATA_DISABLED": "true"})
         self.client = boto3.client(
             "s3",
             endpoint_url=f"http://{address(self.port)}",

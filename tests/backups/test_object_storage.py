@@ -6,13 +6,15 @@ import re
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
 
 import pytest
 
 from harness import fill, missing_keys, wait_until
 
 from .conftest import LARGE, LARGE_KEYS, SMALL_KEYS, start_node
-from .stores import BUCKET, Relay, SeaweedFs, Store, start_azurite
+from .stores import BUCKET, SECRET, Relay, SeaweedFs, Store, start_azurite
 
 MIB = 1 << 20
 
@@ -92,6 +94,44 @@ def test_errors_name_their_cause(lab, source, s3, prefix, subtests):
         with subtests.test(cause):
             assert cause in store.ctl(source, "backup", "create", "--to", url, status=status, **changes)
     assert s3.keys(prefix) == []
+
+
+def test_the_stores_certificate_is_verified(lab, source, prefix):
+    certs, port = lab.directory / "certs", lab.port()
+    source.run("certs", "init", "--out", certs, "--host", "127.0.0.1").check_returncode()
+    s3 = SeaweedFs(lab, f"-s3.port.https={port}", f"-s3.cert.file={certs}/node.crt", f"-s3.key.file={certs}/node.key")
+    store = s3.store(prefix)
+    store.variables["AWS_ENDPOINT_URL"] = f"https://127.0.0.1:{port}"
+    assert "UnknownIssuer" in store.ctl(source, "backup", "create", "--to", store.url, status=1)
+    store.ctl(source, "backup", "create", "--to", store.url, AWS_CA_BUNDLE=f"{certs}/ca.crt")
+    store.ctl(source, "backup", "verify", store.url, SSL_CERT_FILE=f"{certs}/ca.crt")
+
+
+class PodIdentityAgent(BaseHTTPRequestHandler):
+    """Hands the admin's keys to the one token that it knows."""
+
+    def do_GET(self):
+        keys = {"AccessKeyId": "admin", "SecretAccessKey": SECRET, "Token": "", "Expiration": "2099-01-01T00:00:00Z"}
+        is_known = self.headers["Authorization"] == "pod.jwt"
+        self.send_response(200 if is_known else 401)
+        self.end_headers()
+        self.wfile.write(json.dumps(keys if is_known else {}).encode())
+
+
+def test_a_pod_identity_replaces_keys(lab, source, s3, prefix):
+    agent = lab.cleanup.enter_context(HTTPServer(("127.0.0.1", lab.port()), PodIdentityAgent))
+    Thread(target=agent.serve_forever, daemon=True).start()
+    lab.cleanup.callback(agent.shutdown)
+    store, token = s3.store(prefix), lab.directory / "token"
+    store.variables = {
+        "AWS_ENDPOINT_URL": store.variables["AWS_ENDPOINT_URL"],
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"http://127.0.0.1:{agent.server_port}/v1/credentials",
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token),
+    }
+    token.write_text("expired.jwt")
+    assert "401 Unauthorized" in store.ctl(source, "backup", "create", "--to", store.url, status=1)
+    token.write_text("pod.jwt")
+    store.ctl(source, "backup", "create", "--to", store.url)
 
 
 def test_a_damaged_or_missing_object_is_named_before_anything_is_restored(lab, source, s3, prefix):

@@ -36,9 +36,6 @@ use tonic::{Code, Streaming};
 /// The maximum number of times that reading one partition is started.
 const ATTEMPTS: u32 = 5;
 
-/// The number of parts of a partition that wait for its writer.
-const QUEUED_PARTS: usize = 2;
-
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     /// The backup's directory, or an s3://, gs:// or az:// URL. It must be empty or not exist; missing parent directories are
@@ -253,7 +250,7 @@ impl Making<'_> {
         let refused = |status| self.members.refused(&asked, &status);
         let parts = primary.read(request).await.map_err(refused)?.into_inner();
         *begun += 1;
-        let (sender, queue) = mpsc::channel(QUEUED_PARTS);
+        let (sender, queue) = mpsc::channel(1);
         let create = self.create.clone();
         // Both are awaited, so that the writer has let go of the file before another attempt starts it again.
         let (received, written) = tokio::join!(
@@ -275,11 +272,16 @@ impl Making<'_> {
         mut parts: Streaming<BackupPart>,
         writer: mpsc::Sender<BackupPart>,
     ) -> Result<(), CallFailure> {
-        while let Some(part) = parts.message().await.map_err(|status| self.members.refused(asked, &status))? {
+        // A part can be as large as a value, so the next one is received only when the writer has taken the last.
+        while let Ok(slot) = writer.reserve().await
+            && let Some(part) =
+                parts.message().await.map_err(|status| self.members.refused(asked, &status))?
+        {
             self.bytes.set(self.bytes.get() + part.page.len() as u64);
             self.bar.set_message(HumanBytes(self.bytes.get()).to_string());
             let is_last = part.cut.is_some();
-            if writer.send(part).await.is_err() || is_last {
+            slot.send(part);
+            if is_last {
                 break;
             }
         }
