@@ -58,6 +58,7 @@ founder: blue
 groups:
   blue:
     nodes: 3
+    # A number of cores, or a quantity such as 500m.
     cpus: 2
     memoryLimit: 2Gi
     # Gives each node a GPU, and the socket /run/predis/predis.sock. Then also set device_memory and host_memory below, and
@@ -66,7 +67,8 @@ groups:
     # Node settings, passed as PREDIS_* environment variables. In standalone mode, `memory` is maxmemory.
     settings:
       memory: 1gb
-    # Three more values are optional:
+    # Four more values are optional:
+    #   cpuRequest: the CPU that the scheduler reserves, if it is less than `cpus`.
     #   image: the group's own image, for a rollout.
     #   volumeSize: the size of each node's volume. It must hold the node's keys twice, or six times with appendonly. An
     #     existing StatefulSet keeps its size, and a new one gets 16Gi.
@@ -112,7 +114,7 @@ imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-# Set a field to null to remove it, such as the three IDs on OpenShift.
+# Set a field to null to remove it, or `enabled` to false to remove all. On OpenShift, the three default IDs are left out.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

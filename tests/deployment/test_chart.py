@@ -24,9 +24,9 @@ IMMUTABLE = {
 
 @pytest.fixture
 def template(tmp_path):
-    def template(values, chart=CHART):
+    def template(values, chart=CHART, *flags):
         command = [require_program("helm"), "template", "shop", chart, "--namespace=ns", "--values=-"]
-        command.append("--api-versions=monitoring.coreos.com/v1")
+        command += ["--api-versions=monitoring.coreos.com/v1", *flags]
         environment = {"HOME": tmp_path, "KUBECONFIG": tmp_path / "none"}
         return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, env=environment, check=False)
 
@@ -37,8 +37,8 @@ def template(tmp_path):
 def render(template):
     """Returns the objects by kind and name."""
 
-    def render(values, chart=CHART):
-        done = template(values, chart)
+    def render(values, chart=CHART, *flags):
+        done = template(values, chart, *flags)
         assert done.returncode == 0, done.stderr
         listed = [one for one in yaml.safe_load_all(done.stdout) if one]
         objects = {(one["kind"], one["metadata"]["name"]): one for one in listed}
@@ -160,6 +160,35 @@ def test_scheduling_and_security_values_reach_every_pod(render):
         assert pod["metadata"]["annotations"]["a"] == "b"
 
 
+def test_openshift_assigns_the_ids_and_a_switch_removes_a_context(render):
+    values = {"podSecurityContext": {"enabled": True, "fsGroup": 1000}, "containerSecurityContext": {"enabled": False}}
+    for _, pod in pods(render(values, CHART, "--api-versions=security.openshift.io/v1")):
+        assert set(pod["spec"]["securityContext"]) == {"runAsNonRoot", "fsGroup", "seccompProfile"}
+        assert pod["spec"]["containers"][0]["securityContext"] == {}
+
+
+@pytest.mark.parametrize(("limit", "is_too_low"), [("1.5Gi", False), ("2G", False), ("1G", True), ("512Mi", True)])
+def test_resources_are_quantities_and_must_hold_the_keys(render, limit, is_too_low):
+    flags = ["--set=groups.blue.cpus=0.5,groups.blue.cpuRequest=100m", f"--set=groups.blue.memoryLimit={limit},volumeSize=20G"]
+    nodes = render({}, CHART, *flags)["StatefulSet", "shop-blue"]
+    resources = nodes["spec"]["template"]["spec"]["containers"][0]["resources"]
+    assert resources == {"requests": {"cpu": "100m", "memory": limit}, "limits": {"cpu": "0.5", "memory": limit}}
+    assert ("outgrow memoryLimit" in nodes["metadata"]["annotations"].get("predis/warning", "")) == is_too_low
+
+
+@pytest.mark.parametrize(("alias", "name"), [("pageCache", "shop-page-cache"), ("page_cache", "shop-page-cache"), ("c2", "shop-c2")])
+def test_any_alias_gives_valid_names(render, parent, alias, name):
+    (parent / "Chart.yaml").write_text((parent / "Chart.yaml").read_text().replace("sessions", alias))
+    assert ("Service", name) in render({}, parent)
+
+
+@pytest.mark.parametrize(("lifetime", "days"), [("90d", 14), ("30d", 5)])
+def test_a_certificate_that_is_renewed_in_time_raises_no_alert(render, lifetime, days):
+    rules = render({"tls": {"lifetime": lifetime}})["PrometheusRule", "shop"]["spec"]["groups"][0]["rules"]
+    (rule,) = (rule for rule in rules if rule.get("alert") == "PredisCertificateExpires")
+    assert rule["expr"].count(f"< {days * 86400}") == 2
+
+
 def test_every_sync_lets_the_surplus_nodes_of_its_own_region_leave(render):
     values = {"region": {"name": "us", "bootstrap": "eu", "all": REGIONS}, "groups": {"blue": {"nodes": 2}}}
     objects = render(values | {"tlsSecret": "tls", "auth": {"adminSecret": "admin"}})
@@ -182,6 +211,9 @@ def test_backups_are_scraped_under_their_own_job(render):
         ({"backup": {"to": "/backups"}}, "/backup/to"),
         (BACKUP | OWN_CREDENTIALS, "backup.tokenSecret"),
         ({"tls": {"lifetime": "1y"}}, "/tls/lifetime"),
+        ({"tls": {"lifetime": "12h"}}, "tls.renewSchedule"),
+        ({"groups": {"blue": {"cpus": "two"}}}, "/groups/blue/cpus"),
+        ({"service": {"extraNames": ["shop"]}}, "main Service"),
         ({"fullnameOverride": "a" * 50}, "52 characters"),
         ({"mode": "standalone"} | OWN_CREDENTIALS, "standalone mode"),
         ({"region": {"name": "ap", "bootstrap": "eu", "all": REGIONS}}, "entries of region.all"),

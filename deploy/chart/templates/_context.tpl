@@ -63,7 +63,7 @@ Every template begins with `include "predis.load" .`, which validates the values
 {{- /* The release's name belongs to the parent chart, unless an earlier version of this chart has already taken it. */}}
 {{- $earlier := lookup "v1" "ConfigMap" $release.Namespace $release.Name }}
 {{- if not (dig "data" "PREDIS_FOUNDER" "" $earlier) }}
-{{- $name = print $release.Name "-" .Chart.Name }}
+{{- $name = print $release.Name "-" (regexReplaceAll "([a-z0-9])([A-Z])" .Chart.Name "${1}-${2}" | replace "_" "-" | lower) }}
 {{- end }}
 {{- end }}
 {{- $_ := set .predis "name" $name }}
@@ -131,6 +131,26 @@ Every template begins with `include "predis.load" .`, which validates the values
 {{- $values := .Values }}
 {{- if not (dig $values.founder "nodes" 0 $values.groups) }}
 {{- fail "founder must name an entry of groups that has at least one node" }}
+{{- end }}
+{{- if contains "." .predis.name }}
+{{- fail (printf "%s cannot be the name of a Service, because it has a dot: set fullnameOverride" .predis.name) }}
+{{- end }}
+{{- if has .predis.name $values.service.extraNames }}
+{{- fail (printf "service.extraNames must not have %s, which is the name of the main Service" .predis.name) }}
+{{- end }}
+{{- if and (has "tls" .predis.generated) (lt (include "predis.lifetimeMinutes" . | atoi) (mul 3 1440)) }}
+{{- if eq $values.tls.renewSchedule (.Files.Get "defaults.yaml" | fromYaml).tls.renewSchedule }}
+{{- fail "a tls.lifetime below 3d needs a more frequent tls.renewSchedule, or the certificate may expire before it is renewed" }}
+{{- end }}
+{{- end }}
+{{- if and .Release.IsInstall (has "admin" .predis.generated) }}
+{{- $claim := printf "data-%s-%s-1" .predis.name $values.founder }}
+{{- if not (lookup "v1" "Secret" .Release.Namespace .predis.secrets.admin) }}
+{{- if lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim }}
+{{- $problem := printf "the volume claim %s is from an earlier release, whose nodes would reject a new admin token" $claim }}
+{{- fail (printf "%s: restore the Secret %s, or delete the claims" $problem .predis.secrets.admin) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- range $suffix := concat (keys $values.groups) .predis.services (has "tls" .predis.generated | ternary (list "renew") list) }}
 {{- if gt (len (print $.predis.name "-" $suffix)) 52 }}

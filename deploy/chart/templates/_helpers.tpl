@@ -50,14 +50,28 @@ affinity: {{ toJson . }}
 {{- with $values.priorityClassName }}
 priorityClassName: {{ . | quote }}
 {{- end }}
-securityContext: {{ toJson $values.podSecurityContext }}
+{{- $context := $values.podSecurityContext }}
+{{- if .root.Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- /* OpenShift assigns each namespace its own IDs, and rejects a pod that asks for the image's. */}}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if eq (get $context . | int) 65532 }}
+{{- $context = omit $context . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{ include "predis.securityContext" $context }}
 {{- end }}
 
 {{- define "predis.container" -}}
 {{- with .Values.imagePullPolicy -}}
 imagePullPolicy: {{ . }}
 {{ end -}}
-securityContext: {{ toJson .Values.containerSecurityContext }}
+{{ include "predis.securityContext" .Values.containerSecurityContext }}
+{{- end }}
+
+{{/* A security context. `enabled: false` empties it, which a parent chart's values cannot do with null. */}}
+{{- define "predis.securityContext" -}}
+securityContext: {{ dig "enabled" true . | ternary (omit . "enabled") dict | toJson }}
 {{- end }}
 
 {{/* The fields that all Services share. */}}
@@ -94,9 +108,16 @@ checkov.io/skip1: CKV_K8S_43=The image is the user's choice, by tag or digest
 checkov.io/skip2: CKV_K8S_15=A node must be able to start while its registry is down
 {{- end }}
 
-{{/* Converts a size such as 2Gi to mebibytes. */}}
+{{/* Converts a size such as 2Gi, 1.5Gi or 500M to mebibytes, rounded up. */}}
 {{- define "predis.mib" -}}
-{{- mul (regexFind "^[0-9]+" . | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trunc -2 .)) }}
+{{- $units := dict "M" 1000000 "G" 1000000000 "T" 1000000000000 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- divf (mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[MGT]i?$" .))) 1048576 | ceil | int }}
+{{- end }}
+
+{{/* Converts tls.lifetime to minutes. */}}
+{{- define "predis.lifetimeMinutes" -}}
+{{- $lifetime := .Values.tls.lifetime }}
+{{- mul (regexFind "^[0-9]+" $lifetime | atoi) (get (dict "m" 1 "h" 60 "d" 1440) (trunc -1 $lifetime)) }}
 {{- end }}
 
 {{/* Converts a node's size setting, such as 40gb, to mebibytes. Decimal units count as binary ones, which rounds up. */}}
@@ -212,11 +233,19 @@ spec:
 {{- end }}
 {{- $volume := coalesce $values.volumeSize $group.volumeSize $existing "16Gi" }}
 {{- $sizes := dict "volume" $volume "stopSeconds" (dig "stopSeconds" (add 120 (div (add $savedMib 49) 50)) $group) }}
+{{- $warnings := list }}
 {{- /* `predis deploy` sets a group's own size from the cache's, which is below the memory limit. */}}
 {{- $isChecked := or $values.volumeSize (not (and $group.volumeSize $group.stopSeconds)) }}
-{{- if and $isChecked (regexMatch "^[0-9]+[MGT]i$" $volume) (lt (include "predis.mib" $volume | atoi) (mul $neededGib 1024)) }}
-{{- $_ := set $sizes "warning" (printf "The volumes of the group %s have %s, but its nodes may need %dGi to save their keys." (last .) $volume $neededGib) }}
+{{- if and $isChecked (regexMatch "^[0-9.]+[MGT]i?$" $volume) (lt (include "predis.mib" $volume | atoi) (mul $neededGib 1024)) }}
+{{- $problem := printf "The volumes of the group %s have %s, but its nodes may need %dGi to save their keys." (last .) $volume $neededGib }}
+{{- $warnings = append $warnings (print $problem " Set volumeSize for a new release. For an existing one, expand its volume claims.") }}
 {{- end }}
+{{- $memory := get ($group.settings | default dict) "memory" }}
+{{- if ge (include "predis.settingMib" $memory | atoi) $savedMib }}
+{{- $problem := printf "The nodes of the group %s will be killed when their keys outgrow memoryLimit, which is %s." (last .) $group.memoryLimit }}
+{{- $warnings = append $warnings (print $problem " Raise it, or lower settings.memory to three quarters of it.") }}
+{{- end }}
+{{- $_ := set $sizes "warnings" $warnings }}
 {{- toJson $sizes }}
 {{- end }}
 

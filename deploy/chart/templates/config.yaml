@@ -24,11 +24,11 @@ data:
   PREDIS_LISTEN: "{{ $listen }}:6379"
   PREDIS_PROXY_LISTEN: "{{ $listen }}:6380"
   PREDIS_DRAIN_TIMEOUT: {{ .Values.drainSeconds | quote }}
-  PREDIS_FORGET_STOPPED_AFTER: "300"
   {{- if eq .Values.placement "colocated" }}
   PREDIS_PLACEMENT: colocated
   {{- end }}
   {{- end }}
+  PREDIS_FORGET_STOPPED_AFTER: "300"
   PREDIS_GRPC: "{{ $listen }}:7379"
   PREDIS_METRICS: "{{ $listen }}:9090"
   PREDIS_FOUNDER: {{ $founder }}

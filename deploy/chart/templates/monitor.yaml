@@ -50,6 +50,11 @@ spec:
 {{- $job := printf `job="predis-%s"` $service }}
 {{- $serviceScope := printf `%s, namespace=%q, service="%s-%s"` $job $.Release.Namespace $name $service }}
 {{- range .rules }}
+{{- if and (eq (get . "alert") "PredisCertificateExpires") $.predis.generates (not $.Values.tlsSecret) }}
+{{- /* A certificate is renewed when a third of its lifetime is left, so only less than that is a reason to alert. */}}
+{{- $seconds := min (mul 14 86400) (mul (include "predis.lifetimeMinutes" $) 10) }}
+{{- $_ := set . "expr" (replace "14 * 86400" (toString $seconds) .expr) }}
+{{- end }}
 {{- $_ := set . "expr" (.expr | replace $job $serviceScope | replace `job="predis"` $scope | replace `job=~".*"` $scope) }}
 {{- end }}
 {{- $groups = append $groups $group }}

@@ -32,8 +32,8 @@ spec:
 {{- $sizes := include "predis.sizes" (list $ $name) | fromJson }}
 {{- $annotations := include "predis.unchecked" $ | fromYaml }}
 {{- /* `helm template` prints no notes. */}}
-{{- with $sizes.warning }}
-{{- $_ := set $annotations "predis/warning" . }}
+{{- with $sizes.warnings }}
+{{- $_ := set $annotations "predis/warning" (join " " .) }}
 {{- end }}
 ---
 apiVersion: apps/v1
@@ -135,7 +135,7 @@ spec:
           resources:
             {{- range list "requests" "limits" }}
             {{ . }}:
-              cpu: {{ $group.cpus | quote }}
+              cpu: {{ eq . "requests" | ternary $group.cpuRequest "" | default $group.cpus | quote }}
               memory: {{ $group.memoryLimit }}
               {{- if and $group.gpu (not $hasClaim) }}
               nvidia.com/gpu: "1"
