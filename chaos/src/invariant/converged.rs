@@ -6,7 +6,7 @@ use crate::{
     oracle::{Entry, Observed},
     world::World,
 };
-use predis_meta::ClusterState;
+use predis_meta::{ClusterState, Mode};
 use predis_types::{SLOTS, probe::Event};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,10 +24,11 @@ pub struct Converged {
 }
 
 impl Converged {
-    /// An idle, full cache evicts keys to regain its replicas, but not to follow a change of weights.
+    /// An idle, full cache evicts keys to regain its replicas, and to let a node leave, but not to even out the nodes' shares.
     fn is_only_unbalanced(&self, world: &World, state: &ClusterState) -> bool {
         let copies = state.cluster().map_or(0, |cluster| usize::from(cluster.copies));
-        world.has_fired(&["weight"])
+        world.has_fired(&["weight", "leave", "disk-full"])
+            && state.nodes().values().all(|member| member.mode != Mode::Leaving)
             && world.elapsed() >= self.last_applied_at + BLOCKED_AFTER
             && state.tenants().values().any(|tenant| tenant.full_cache)
             && state.partitions().iter().all(|partition| partition.in_sync.len() >= copies)

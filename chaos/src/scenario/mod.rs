@@ -86,6 +86,7 @@ scenarios! {
     search_under_faults: SCENARIO;
     stalls: PAUSES, SLOW_DISKS, WRITE_BURST;
     consecutive_pauses: SCENARIO;
+    full_memory_leave: SCENARIO;
 }
 
 /// The scenario of this name.
