@@ -87,6 +87,7 @@ pub(super) fn run(args: &SetupArgs) -> Result<(), Failure> {
         overlap: args.overlap,
         home: args.home_region.clone().map(|name| HomeRegion { name, copies: args.region_copies }),
     };
-    runtime::block_on(setup.apply(args.timeout))?.map_err(failure)?;
+    runtime::block_on(setup.apply(args.timeout, |reason| output::say(format!("retrying: {reason}"))))?
+        .map_err(failure)?;
     output::print("the cluster is set up")
 }

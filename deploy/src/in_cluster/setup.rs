@@ -41,17 +41,22 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Retries for at most `timeout`, because the nodes may still be starting.
+    /// Retries for at most `timeout`, because the nodes may still be starting. `on_retry` gets each new reason.
     ///
     /// # Errors
     /// Returns the error of the last attempt.
-    pub fn apply(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Error>> {
+    pub fn apply(&self, timeout: Duration, on_retry: fn(&str)) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let began = Instant::now();
+            let mut reported = String::new();
             loop {
                 let timed_out = |_| Err(Error::check("nodes", "timed out", "check the node logs"));
                 match tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt()).await.unwrap_or_else(timed_out) {
-                    Err(Error::Failed(_)) if began.elapsed() < timeout => {
+                    Err(Error::Failed(reason)) if began.elapsed() < timeout => {
+                        if reason != reported {
+                            on_retry(&reason);
+                            reported = reason;
+                        }
                         tokio::time::sleep(RETRY_PAUSE).await
                     }
                     outcome => return outcome,
@@ -88,7 +93,10 @@ async fn set_first_home(admin: AdminChannel, home: &HomeRegion) -> Result<(), St
 
 fn explain(status: Status) -> Error {
     let remedy = match status.code() {
-        Code::Unauthenticated | Code::PermissionDenied => "put a valid admin token into the admin's Secret",
+        Code::Unauthenticated | Code::PermissionDenied => {
+            "put a valid admin token into the admin's Secret; if the volumes are from an earlier release, restore its Secrets or \
+             delete its volume claims"
+        }
         _ => "see predis ctl cluster status",
     };
     Error::check("setup", status.message(), remedy)
