@@ -238,13 +238,14 @@ fn ensure_can_drain(state: &ClusterState, member: &Member, mode: Mode, force: bo
     let replication_factor = state.cluster().map_or(1, |cluster| usize::from(cluster.copies));
     let location = home.map_or_else(String::new, |home| format!(" in the home region {home}"));
     let reason = match remaining {
-        0 => format!("no other node is active and up{location} to take over from node {node}"),
+        0 => format!("no other node is active and up{location} to take over"),
         // A member that is down, inactive or outside the home region does not count toward the replication factor anyway.
         _ if force || remaining >= replication_factor || !is_eligible(member) => return Ok(()),
         _ => format!(
-            "the replication factor needs {replication_factor} nodes that are active and up{location} \
-             besides node {node}, got {remaining}; add or activate a node first, or force the change"
+            "the replication factor needs {replication_factor} other nodes that are active and up{location}, got {remaining}; \
+             add or activate a node first, or force the change"
         ),
     };
-    Err(Status::failed_precondition(format!("mode: must be active, got {mode}: {reason}")))
+    let verb = if mode == Mode::Leaving { "leave" } else { "drain" };
+    Err(Status::failed_precondition(format!("{} cannot {verb}: {reason}", member.name)))
 }

@@ -26,18 +26,16 @@ async fn members_can_be_drained_and_reactivated_while_another_is_active() {
     let forced = |node_id, mode: &str| SetModeRequest { node_id, mode: mode.into(), force: true };
     let mode = |node_id, mode: &str| SetModeRequest { force: false, ..forced(node_id, mode) };
     let alone = error_of(rig.cluster().set_mode(forced(1, "draining")).await);
-    let message =
-        "mode: must be active, got draining: no other node is active and up to take over from node 1";
+    let message = "node-1 cannot drain: no other node is active and up to take over";
     assert_eq!(alone, failure(Code::FailedPrecondition, message));
     rig.join(2).await;
     let too_few = error_of(rig.cluster().set_mode(mode(1, "draining")).await);
-    let message = "mode: must be active, got draining: the replication factor needs 2 nodes that are \
-                 active and up besides node 1, got 1; add or activate a node first, or force the change";
+    let message = "node-1 cannot drain: the replication factor needs 2 other nodes that are active and up, got 1; \
+                   add or activate a node first, or force the change";
     assert_eq!(too_few, failure(Code::FailedPrecondition, message));
     rig.cluster().set_mode(forced(1, "draining")).await.unwrap();
     assert_eq!(rig.state().node(NodeId(1)).unwrap().mode, Mode::Draining);
-    let message =
-        "mode: must be active, got leaving: no other node is active and up to take over from node 2";
+    let message = "node-2 cannot leave: no other node is active and up to take over";
     assert_eq!(
         error_of(rig.cluster().set_mode(forced(2, "leaving")).await),
         failure(Code::FailedPrecondition, message)
