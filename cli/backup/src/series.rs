@@ -10,7 +10,7 @@ use crate::{Backup, INDEX, OpenError, create::remove};
 use chrono::DateTime;
 use predis_storage::Directory;
 use predis_types::ClusterId;
-use std::num::NonZeroUsize;
+use std::{collections::BTreeMap, num::NonZeroUsize};
 
 /// A name has a digit in place of each `0` here, and a hexadecimal one in place of each `f`.
 const NAME_PATTERN: &[u8] = b"00000000T000000Z-ffffffff";
@@ -75,20 +75,28 @@ impl Series {
     /// # Errors
     /// Fails if the store does. That says nothing about the backup, so it is not a state.
     pub fn state(&self, name: &str) -> Result<State, OpenError> {
-        let directory = self.0.join(name);
-        let backup = match Backup::open(directory.clone()) {
+        let backup = match Backup::open(self.0.join(name)) {
             Ok(backup) => backup,
             Err(OpenError::NotABackup(_)) => return Ok(State::Unfinished),
             Err(OpenError::Index { reason, .. }) => return Ok(State::Damaged(format!("{INDEX} {reason}"))),
             Err(error) => return Err(error),
         };
-        let found = directory.list().map_err(|error| OpenError::unreadable(&directory, error))?.files;
+        let found = self.files(name)?;
         let index = backup.index();
         Ok(match index.files.iter().find(|file| found.get(&file.name) != Some(&file.size_bytes)) {
             Some(file) => State::Damaged(format!("{} is missing or has the wrong size", file.name)),
             None if index.lost_partitions.is_empty() => State::Complete(backup),
             None => State::Incomplete(backup),
         })
+    }
+
+    /// Returns the sizes of one backup's files, by name.
+    ///
+    /// # Errors
+    /// Fails if the store does.
+    pub fn files(&self, name: &str) -> Result<BTreeMap<String, u64>, OpenError> {
+        let directory = self.0.join(name);
+        Ok(directory.list().map_err(|error| OpenError::unreadable(&directory, error))?.files)
     }
 
     /// Returns the backup that the schedule of `cluster` counts from: the newest complete one that is not dated in the future.
@@ -144,9 +152,7 @@ impl Series {
     pub fn remove_unfinished(&self, cluster: ClusterId) -> Result<Vec<String>, OpenError> {
         let mut removed = Vec::new();
         for name in self.names(Some(cluster))? {
-            let directory = self.0.join(&name);
-            let files = directory.list().map_err(|error| OpenError::unreadable(&directory, error))?.files;
-            if !files.contains_key(INDEX) && self.remove(&name)? {
+            if !self.files(&name)?.contains_key(INDEX) && self.remove(&name)? {
                 removed.push(name);
             }
         }

@@ -15,6 +15,10 @@ pub(super) fn run(directory: &Path) -> Result<Answer, Failure> {
     let mut backups = Vec::new();
     for name in series.names(None).map_err(unusable)? {
         let state = series.state(&name).map_err(unusable)?;
+        // Some stores keep a directory for a while after retention has removed its files.
+        if matches!(state, State::Unfinished) && series.files(&name).map_err(unusable)?.is_empty() {
+            continue;
+        }
         let (label, index, reason) = match &state {
             State::Complete(backup) => ("complete", Some(backup.index()), None),
             State::Incomplete(backup) => ("incomplete", Some(backup.index()), None),
