@@ -42,10 +42,10 @@ def bucket(kubelet, tmp_path, monkeypatch):  # noqa: F811
     identity = {"name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]}
     (tmp_path / "s3.json").write_text(json.dumps({"identities": [identity]}))
     (tmp_path / "s3").mkdir()
-    flags = [f"-dir={tmp_path}/s3", f"-ip={S3_HOST}", "-master.volumeSizeLimitMB=64", "-volume.max=100"]
+    flags = [f"-dir={tmp_path}/s3", "-ip=127.0.0.1", f"-s3.ip.bind={S3_HOST}", "-master.volumeSizeLimitMB=64", "-volume.max=100"]
     flags += ["-master.telemetry=false", "-volume.minFreeSpace=0"]
     with serving(tmp_path, "weed", "server", *flags, "-s3", f"-s3.port={S3_PORT}", f"-s3.config={tmp_path}/s3.json"):
-        create = partial(run, "weed", "shell", f"-master={S3_HOST}:9333", feed="s3.bucket.create -name backups\ns3.bucket.list\n")
+        create = partial(run, "weed", "shell", "-master=127.0.0.1:9333", feed="s3.bucket.create -name backups\ns3.bucket.list\n")
         until("the S3 server listens", lambda: acceptance.Resp(S3_PORT, host=S3_HOST)).close()
         until("the bucket exists", lambda: "backups" in create())
         yield "s3://backups"
@@ -200,6 +200,11 @@ def test_only_the_image(release):
         cache.create_secret(f"predis-{name}", first[name])
     assert "cannot be changed" in cache.try_helm({"image": IMAGE, "mode": "standalone"}).stderr
 
+    # So would a new install on the old volumes.
+    run("helm", "uninstall", "predis", "--namespace=cache")
+    cache.kubectl("delete", "secret", "predis-admin", "predis-ca", "predis-tls", "predis-nodes")
+    assert "restore the Secret predis-admin, or delete the claims" in cache.try_helm({"image": IMAGE}).stderr
+
 
 def test_rendered_output(release):
     """The output of `helm template` is applied with its hooks first, as Argo CD does on every sync."""
@@ -318,7 +323,7 @@ def test_standalone(release):
     until("the replaced node is forgotten", lambda: cache.ctl("cluster", "forget", replaced))
     values["scaleIn"] = {"force": True}
     scale(1)
-    cache.kubectl("delete", "pvc", "data-predis-blue-2", "data-predis-blue-3")
+    # The removed nodes still have their volumes.
     scale(3)
     with connect() as client:
         assert has_keys(client)

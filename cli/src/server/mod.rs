@@ -14,7 +14,7 @@ pub(crate) mod settings;
 pub(crate) use predis_types::parse_size;
 pub(crate) use settings::{log_format, profile, tls};
 
-use crate::config::{Flags, Resolved, Sources, Variables};
+use crate::config::{File, Flags, Resolved, Sources, Variables};
 use admin_token::AdminTokenError;
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -81,7 +81,7 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         let data_dir = &resolved.file.data_dir;
         // Joining may take a while: a signal ends that too.
         let node = tokio::select! {
-            booted = boot_or_rejoin(&resolved, sources.bootstrap) => booted?,
+            booted = boot_or_rejoin(&resolved.file, async || boot(&resolved, sources.bootstrap).await) => booted?,
             signal = signals.next() => {
                 tracing::info!(signal, "stopped before the node was up");
                 return Ok(());
@@ -92,17 +92,17 @@ pub(crate) fn run(args: ServerArgs) -> Result<(), Failure> {
         tracing::info!(resp = addrs.resp, grpc = addrs.grpc, metrics = addrs.metrics, "listening");
         tokio::spawn(allocator::tend(node.status().clone(), began_small));
         tokio::spawn(founding::compare(&node, &resolved));
-        let drain_limit = Duration::from_secs(resolved.file.drain_timeout.into());
-        let is_orchestrated = resolved.file.forget_stopped_after > 0;
-        serve(node, signals, hangups, Reload::new(sources, resolved, refilter), drain_limit, is_orchestrated)
-            .await
+        let file = resolved.file.clone();
+        serve(node, signals, hangups, Reload::new(sources, resolved, refilter), &file).await
     })
 }
 
-/// Starts the node. One that an orchestrator has scaled away, and now starts again, joins as a new node.
-async fn boot_or_rejoin(resolved: &Resolved, bootstrap: bool) -> Result<Node, Failure> {
-    let file = &resolved.file;
-    match boot(resolved, bootstrap).await? {
+/// Starts the node with `boot`. One that an orchestrator has scaled away, and now starts again, joins as a new node.
+pub(crate) async fn boot_or_rejoin<T>(
+    file: &File,
+    mut boot: impl AsyncFnMut() -> Result<Result<T, BootError>, Failure>,
+) -> Result<T, Failure> {
+    match boot().await? {
         Err(BootError::Left { node, .. }) if file.forget_stopped_after > 0 && file.join.is_some() => {
             tracing::info!(%node, "this node is no longer a member: joining as a new one");
             let identity = file.data_dir.join(IDENTITY_FILE);
@@ -110,7 +110,7 @@ async fn boot_or_rejoin(resolved: &Resolved, bootstrap: bool) -> Result<Node, Fa
             removed
                 .with_context(|| format!("cannot remove {}", identity.display()))
                 .map_err(Failure::failed)?;
-            boot(resolved, bootstrap).await?
+            boot().await?
         }
         booted => booted,
     }
@@ -144,8 +144,7 @@ async fn serve(
     mut signals: Signals,
     mut hangups: Hangups,
     mut reload: Reload,
-    drain_limit: Duration,
-    is_orchestrated: bool,
+    file: &File,
 ) -> Result<(), Failure> {
     let ended = loop {
         tokio::select! {
@@ -157,14 +156,20 @@ async fn serve(
             () = hangups.next() => reload.run(&node),
         }
     };
-    if is_orchestrated && matches!(ended, Some(ExitReason::Left)) {
-        // If the process ended, it would be restarted at once, and would join again.
+    if let Some(ending) = &ended {
+        stay_after_leaving(file, ending, &mut signals).await;
+    }
+    shut_down(node, ended, signals, Duration::from_secs(file.drain_timeout.into())).await
+}
+
+/// Waits for a signal if the node has left under an orchestrator, which would restart the process and so make it join again.
+pub(crate) async fn stay_after_leaving(file: &File, ending: &ExitReason, signals: &mut Signals) {
+    if file.forget_stopped_after > 0 && matches!(ending, ExitReason::Left) {
         tracing::info!(
             "this node has left the cluster: waiting to be stopped; a restart makes it a new member"
         );
         signals.next().await;
     }
-    shut_down(node, ended, signals, drain_limit).await
 }
 
 /// Stops a node and saves its keys. A node that has not `ended` by itself first hands its partitions over, unless another

@@ -30,7 +30,7 @@ use predis_cli_common::{
     output,
     stop::{Hangups, Signals},
 };
-use predis_node::{ExitReason, Io, Node, NodeConfig, Status};
+use predis_node::{BootError, ExitReason, Io, Node, NodeConfig, Status};
 use predis_redis_conf::Arguments;
 use predis_runtime::{allocator, threads};
 use predis_server::standalone::redis_primary;
@@ -133,29 +133,15 @@ fn version() -> String {
 
 async fn serve(mut settings: Settings, process: &mut Process, began_small: bool) -> Result<(), Failure> {
     let (mut signals, hangups) = Signals::of_server().map_err(Failure::failed)?;
-    let (io, storage) = tokio::select! {
+    let file = settings.node.file.clone();
+    let attempt = async || {
+        // An earlier attempt has replaced the addresses in it.
+        settings.node.file = file.clone();
+        boot(&mut settings, process).await
+    };
+    let Booted { mut node, import, storage, console_port } = tokio::select! {
         biased;
-        opened = directories::open(&settings) => opened?,
-        _ = signals.next() => return Ok(()),
-    };
-    let console_port = ConsolePort::open(&settings)?;
-    process.write_pidfile(&settings.conf);
-    let boot = async {
-        if let Some(primary) = &settings.server.replicaof {
-            let checked =
-                redis_primary::ensure_is_redis(&*io.connector, &settings.server.settings, primary).await;
-            checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))?;
-        }
-        let mut config = node_config(&mut settings, &io, storage).await?;
-        let import = Import::prepare(&settings, &io).await.map_err(Failure::failed)?;
-        settings.server.is_loading = import.is_some();
-        config.access = settings.access.clone();
-        config.standalone = Some(settings.server.clone());
-        let node = predis_node::boot(config, io).await.map_err(server::boot_failure)?;
-        Ok::<_, Failure>((node, import))
-    };
-    let (mut node, import) = tokio::select! {
-        booted = boot => booted?,
+        booted = server::boot_or_rejoin(&file, attempt) => booted?,
         signal = signals.next() => {
             tracing::info!(signal, "stopped before the node was up");
             return Ok(());
@@ -187,13 +173,42 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
     console.stop().await;
     match stop {
         Stop::Requested => server::shut_down(node, None, signals, Duration::ZERO).await,
-        Stop::Ended(ending) => server::shut_down(node, Some(ending), signals, Duration::ZERO).await,
+        Stop::Ended(ending) => {
+            server::stay_after_leaving(&file, &ending, &mut signals).await;
+            server::shut_down(node, Some(ending), signals, Duration::ZERO).await
+        }
         Stop::StartFailed(error) => {
             // The reason why the start failed matters more than a failure to stop.
             let _ = server::shut_down(node, None, signals, Duration::ZERO).await;
             Err(Failure::failed(error))
         }
     }
+}
+
+/// A node that has booted, and what its start has prepared.
+struct Booted {
+    node: Node,
+    import: Option<Import>,
+    storage: Storage,
+    console_port: Option<ConsolePort>,
+}
+
+/// Opens the directories and the ports, and starts the node on them.
+async fn boot(settings: &mut Settings, process: &mut Process) -> Result<Result<Booted, BootError>, Failure> {
+    let (io, storage) = directories::open(settings).await?;
+    let console_port = ConsolePort::open(settings)?;
+    process.write_pidfile(&settings.conf);
+    if let Some(primary) = &settings.server.replicaof {
+        let checked =
+            redis_primary::ensure_is_redis(&*io.connector, &settings.server.settings, primary).await;
+        checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))?;
+    }
+    let mut config = node_config(settings, &io, storage).await?;
+    let import = Import::prepare(settings, &io).await.map_err(Failure::failed)?;
+    settings.server.is_loading = import.is_some();
+    config.access = settings.access.clone();
+    config.standalone = Some(settings.server.clone());
+    Ok(predis_node::boot(config, io).await.map(|node| Booted { node, import, storage, console_port }))
 }
 
 /// Resolves when a signal has arrived and the keys are safe. As in Redis, a node that cannot save them keeps serving.

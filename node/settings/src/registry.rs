@@ -83,7 +83,8 @@ crate::declare::settings! {
     DRAIN_TIMEOUT, File.drain_timeout: u32 = node(Integer(0, 86_400)).default("0").placeholder("SECONDS");
     /// For nodes that an orchestrator adds and removes: the seconds after which a node that has stopped cleanly is forgotten, unless
     /// it votes or may have keys that no other node has. If it starts again, it joins as a new node. With 0, no node is forgotten.
-    FORGET_STOPPED_AFTER, File.forget_stopped_after: u32 = node(Integer(0, 31_536_000)).default("0").placeholder("SECONDS");
+    FORGET_STOPPED_AFTER, File.forget_stopped_after: u32 =
+        node(Integer(0, 31_536_000)).default("0").placeholder("SECONDS").standalone_flag();
     /// Memory budget for keys on this node, replicas included, as a size such as 512mb or 8gb. Defaults to at most 75% of the
     /// container's memory limit, or to no limit if there is none or `host_memory` is set.
     MEMORY, File.memory: Option<String> = node(Size(1, u64::MAX)).change(Reload);
