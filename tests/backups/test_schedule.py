@@ -90,6 +90,24 @@ def test_a_killed_upload_displaces_nothing_and_is_cleaned_up(lab, source, s3, pr
     assert schedule.metric("failures_total") == 0
 
 
+def test_a_backup_from_the_future_is_ignored_and_a_damaged_newest_one_is_reported(lab, source, s3, prefix):
+    store = s3.store(prefix)
+    schedule = Schedule(lab, source, store).start()
+    first = wait_until(schedule.last_success, "the first backup is complete")
+    schedule.stop()
+    [oldest] = listed(store, source)
+    for key in s3.keys(prefix):
+        s3.client.copy({"Bucket": BUCKET, "Key": key}, BUCKET, key.replace(oldest, f"2999{oldest[4:]}"))
+    schedule.start("--every", "8s")
+    wait_until(lambda: schedule.last_success() > first, "a second backup is complete")
+    assert_stays(lambda: schedule.log().count("backed up to") <= 2, "no further backup is due", 2)
+    schedule.stop()
+    _, newest, _ = listed(store, source)
+    assert json.loads(store.ctl(source, "backup", "verify", store.url, "--json"))["directory"] == f"{store.url}/{newest}"
+    s3.client.delete_object(Bucket=BUCKET, Key=f"{prefix}/{newest}/partition-00000.pbk")
+    assert f"the newer backup {newest} cannot be used" in store.ctl(source, "backup", "verify", store.url, status=1)
+
+
 def test_failures_are_counted_and_retried(lab, source, s3, prefix):
     store = s3.store(prefix)
     source.stop()

@@ -25,7 +25,7 @@ pub use damage::Damage;
 pub use fate::Key;
 pub use index::{FileEntry, Index, Tenant};
 pub use open::{Backup, Checked, Keys, OpenError};
-pub use series::{Series, State};
+pub use series::{Series, Skipped, State};
 
 /// The newest version of the format that this program reads. It writes this version only for a backup that an older release would
 /// restore wrongly without a warning: an incomplete one, or one with a tenant that optimises hits.

@@ -38,6 +38,15 @@ pub enum State {
     Damaged(String),
 }
 
+/// Why a newer backup was passed over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skipped<'a> {
+    /// It has no keys, and another cluster's backup has.
+    Empty,
+    /// It is damaged or incomplete, for this reason.
+    Unusable(&'a str),
+}
+
 impl Series {
     /// Returns the series in `directory`, which need not exist.
     pub fn new(directory: Directory) -> Series {
@@ -104,7 +113,7 @@ impl Series {
     /// # Errors
     /// Fails if the store does.
     pub fn last_success(&self, cluster: Option<ClusterId>, now_ms: u64) -> Result<Option<Backup>, OpenError> {
-        for name in self.names(cluster)? {
+        for name in self.names(cluster)?.into_iter().filter(|name| !is_in_future(name, now_ms)) {
             if let State::Complete(backup) = self.state(&name)?
                 && backup.index().begun_at_ms <= now_ms.saturating_add(CLOCK_SKEW_MS)
             {
@@ -117,13 +126,19 @@ impl Series {
     /// Returns the newest complete backup, and tells `on_skipped` of each newer one and of the reason against it.
     ///
     /// A replacement for a lost cluster may back itself up before it is restored. So a cluster's backups are passed over if the
-    /// newest of them has no keys, and another cluster has a backup here.
+    /// newest of them has no keys, and another cluster has a backup here. Backups that are dated in the future come last.
     ///
     /// # Errors
     /// Fails if the store does.
-    pub fn newest(&self, mut on_skipped: impl FnMut(&str, &str)) -> Result<Option<Backup>, OpenError> {
+    pub fn newest(
+        &self,
+        now_ms: u64,
+        mut on_skipped: impl FnMut(&str, Skipped),
+    ) -> Result<Option<Backup>, OpenError> {
         let mut empty: Option<(String, Backup)> = None;
-        for name in self.names(None)? {
+        let mut names = self.names(None)?;
+        names.sort_by_key(|name| is_in_future(name, now_ms));
+        for name in names {
             if empty.as_ref().is_some_and(|(_, backup)| name.ends_with(&cluster_tag(backup.index().cluster)))
             {
                 continue;
@@ -131,13 +146,15 @@ impl Series {
             match self.state(&name)? {
                 State::Complete(backup) if backup.index().has_keys() => {
                     if let Some((name, _)) = empty {
-                        on_skipped(&name, "it has no keys, and another cluster's backup has");
+                        on_skipped(&name, Skipped::Empty);
                     }
                     return Ok(Some(backup));
                 }
                 State::Complete(backup) => drop(empty.get_or_insert((name, backup))),
-                State::Incomplete(_) => on_skipped(&name, "partitions lost data while it was taken"),
-                State::Damaged(reason) => on_skipped(&name, &reason),
+                State::Incomplete(_) => {
+                    on_skipped(&name, Skipped::Unusable("partitions lost data while it was taken"))
+                }
+                State::Damaged(reason) => on_skipped(&name, Skipped::Unusable(&reason)),
                 State::Unfinished => {}
             }
         }
@@ -198,6 +215,10 @@ impl Series {
 
 fn cluster_tag(cluster: ClusterId) -> String {
     cluster.to_string().chars().take(CLUSTER_DIGITS).collect()
+}
+
+fn is_in_future(name: &str, now_ms: u64) -> bool {
+    *name > *Series::name(ClusterId(u128::MAX), now_ms.saturating_add(CLOCK_SKEW_MS))
 }
 
 fn is_dated(name: &str) -> bool {

@@ -41,7 +41,7 @@ fn add(root: &Path, cluster: ClusterId, hour: u64, made: Made) -> String {
 /// Returns the hour of the newest backup, and the names that were skipped.
 fn newest(series: &Series) -> (u64, Vec<String>) {
     let mut skipped = Vec::new();
-    let backup = series.newest(|name, _| skipped.push(name.to_owned())).unwrap().unwrap();
+    let backup = series.newest(24 * HOUR_MS, |name, _| skipped.push(name.to_owned())).unwrap().unwrap();
     (backup.index().begun_at_ms / HOUR_MS, skipped)
 }
 

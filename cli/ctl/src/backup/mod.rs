@@ -23,7 +23,7 @@ pub(crate) use verify::check;
 
 use super::{AskArgs, answer::Answer, bar::bar, session::Session};
 use clap::Subcommand;
-use predis_backup::{Backup, Index, OpenError, Series};
+use predis_backup::{Backup, Index, OpenError, Series, Skipped};
 use predis_cli_common::{failure::Failure, output};
 use predis_storage::Directory;
 use serde_json::json;
@@ -98,13 +98,25 @@ fn locate(argument: &Path) -> Result<Directory, Failure> {
 
 /// Opens the backup that an argument names or, for a schedule's directory, its newest complete one. It blocks.
 pub(crate) fn open(argument: &Path) -> Result<Backup, Failure> {
+    open_and_report(argument, |_| {})
+}
+
+/// Like [`open`], and passes the name of each newer backup that cannot be used to `on_unusable`.
+fn open_and_report(argument: &Path, mut on_unusable: impl FnMut(&str)) -> Result<Backup, Failure> {
     let directory = locate(argument)?;
     let missing = match Backup::open(directory.clone()) {
         Err(missing @ OpenError::NotABackup(_)) => missing,
         opened => return opened.map_err(unusable),
     };
-    let newest =
-        Series::new(directory).newest(|name, reason| output::say(format!("skipping {name}: {reason}")));
+    let newest = Series::new(directory).newest(crate::time::now_ms(), |name, skipped| match skipped {
+        Skipped::Empty => {
+            output::say(format!("skipping {name}: it has no keys, and another cluster's backup has"))
+        }
+        Skipped::Unusable(reason) => {
+            output::say(format!("skipping {name}: {reason}"));
+            on_unusable(name);
+        }
+    });
     let backup = newest.and_then(|newest| newest.ok_or(missing)).map_err(unusable)?;
     output::say(format!("using the newest complete backup, {}", backup.directory()));
     Ok(backup)

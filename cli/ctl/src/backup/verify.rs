@@ -1,6 +1,6 @@
 //! `predis ctl backup verify`: checks every file against the index, and counts the keys.
 
-use super::{bar, incomplete, open, unusable};
+use super::{bar, incomplete, open_and_report, unusable};
 use crate::{answer::Answer, table};
 use anyhow::anyhow;
 use indicatif::HumanBytes;
@@ -9,9 +9,13 @@ use predis_cli_common::failure::Failure;
 use serde_json::json;
 use std::{collections::BTreeMap, path::Path};
 
-/// Verifies the backup and counts its keys by tenant. For an incomplete backup, the summary is printed before the error.
+/// Verifies the backup and counts its keys by tenant. For an incomplete backup, or if a schedule has a newer one that
+/// cannot be used, the summary is printed before the error.
 pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
-    let backup = open(directory)?;
+    let mut newer = None;
+    let backup = open_and_report(directory, |name| {
+        newer.get_or_insert_with(|| format!("the newer backup {name} cannot be used"));
+    })?;
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     for checked in check(&backup)? {
         for key in backup.keys(checked).map_err(unusable)? {
@@ -42,7 +46,7 @@ pub(super) fn run(directory: &Path, as_json: bool) -> Result<Answer, Failure> {
         "size_bytes": bytes, "keys": keys, "tenants": tenants, "lost_partitions": index.lost_partitions,
     });
     let answer = Answer::new(text, json);
-    let Some(lack) = incomplete(index) else { return Ok(answer) };
+    let Some(lack) = incomplete(index).or(newer) else { return Ok(answer) };
     crate::show(&answer, as_json)?;
     Err(Failure::failed(anyhow!(lack)))
 }
