@@ -56,6 +56,8 @@ def test_nor_does_a_node_whose_keys_may_not_be_evicted(lab):
 def test_a_full_cache_evicts_so_that_nodes_can_leave(lab):
     cluster = start_full(lab, 5)
     keys = cluster[0].client.dbsize()
+    with pytest.raises(ChildProcessError, match='no node is called "N3"'):
+        cluster[0].ctl("cluster", "shrink", "--keep", "n1, n2,N3")
     assert shrink(cluster, 3) == [node.name for node in cluster[3:]]
     assert [node.wait_exit() for node in cluster[3:]] == [0, 0]
     assert 0.5 * keys < cluster[0].client.dbsize() < 0.7 * keys

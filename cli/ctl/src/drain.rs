@@ -40,8 +40,11 @@ pub(crate) struct DrainArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ShrinkArgs {
     /// The names of the nodes that stay.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', required = true, value_parser = trimmed)]
     keep: Vec<String>,
+    /// Accept names in --keep that no member has, such as those of nodes that have yet to start.
+    #[arg(long)]
+    allow_absent: bool,
     /// Remove only nodes of this group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
@@ -53,6 +56,10 @@ pub(crate) struct ShrinkArgs {
     pub(crate) skip_if_unreachable: bool,
     #[command(flatten)]
     limits: Limits,
+}
+
+fn trimmed(name: &str) -> Result<String, std::convert::Infallible> {
+    Ok(name.trim().to_owned())
 }
 
 #[derive(Debug, Args)]
@@ -101,6 +108,14 @@ pub(crate) async fn shrink(session: &Session, args: &ShrinkArgs) -> Result<Answe
     leaving.retain(|node| args.group.as_ref().is_none_or(|group| *group == node.group));
     if let Some(node) = leaving.first().filter(|_| kept.is_empty()) {
         return Err(Failure::usage(anyhow!("--keep names none of the nodes, such as {}", node.name)));
+    }
+    // A leave cannot be undone, so a misspelt name must not cause one.
+    let is_absent = |name: &&String| status.nodes.iter().all(|node| node.name != **name);
+    if let Some(name) = args.keep.iter().find(is_absent).filter(|_| !leaving.is_empty() && !args.allow_absent)
+    {
+        return Err(Failure::usage(anyhow!(
+            "--keep: no node is called {name:?}; correct the name, or pass --allow-absent"
+        )));
     }
     let mut signals = Signals::install().map_err(Failure::failed)?;
     for (count, node) in leaving.iter().enumerate() {

@@ -14,7 +14,7 @@ upgrade fails if they cannot. Without `lookup`, every upgrade may be a scale-in.
 {{- $isBlind := not (or .predis.isConnected (lookup "v1" "ServiceAccount" .Release.Namespace "default")) }}
 {{- range $name, $_ := .Values.groups }}
 {{- if or $isBlind (include "predis.isShrinking" (list $ $name)) }}
-{{- $args := include "predis.ctlArgs" (list $ "cluster" "shrink" (print "--keep=" (join "," $kept))) | fromJsonArray }}
+{{- $args := include "predis.ctlArgs" (list $ "cluster" "shrink" (print "--keep=" (join "," $kept)) "--allow-absent") | fromJsonArray }}
 {{- $args = append $args (print "--timeout=" $.Values.scaleIn.timeout) }}
 {{- if $.Values.scaleIn.force }}
 {{- $args = append $args "--force" }}
