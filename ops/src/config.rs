@@ -4,7 +4,10 @@
 
 use crate::incident::Rule;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 /// CloudWatch allows 30 dimensions for a metric, and the exporters add a few of their own.
 const MAX_TAGS: usize = 25;
@@ -164,6 +167,20 @@ impl Config {
             rule.check()?;
         }
         Ok(config)
+    }
+
+    /// Iterates over the files that the configuration names.
+    pub fn files(&self) -> impl Iterator<Item = &Path> {
+        let of_destinations = self.destinations.iter().flat_map(|destination| match destination {
+            Destination::Otlp(otlp) => {
+                [&otlp.token_file, &otlp.password_file, &otlp.headers_file].into_iter().flatten().collect()
+            }
+            Destination::Datadog(DatadogConfig { key_file: file, .. })
+            | Destination::NewRelic(NewRelicConfig { key_file: file, .. })
+            | Destination::Webhook(WebhookConfig { url_file: file, .. }) => vec![file],
+            Destination::CloudWatch(cloudwatch) => cloudwatch.credentials_file.iter().collect(),
+        });
+        of_destinations.chain(&self.ca_file).map(PathBuf::as_path)
     }
 }
 

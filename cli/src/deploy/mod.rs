@@ -224,8 +224,17 @@ impl DeployArgs {
                 .map_err(|rule| Failure::usage(anyhow!("--datadog-key-file: the key {rule}")))
         };
         // An invalid file would otherwise be noticed only after the running console has been stopped.
-        if spec.kind == Kind::Docker && folder.path(OPS_TOML).exists() {
-            crate::ops::config(Some(&folder.path(OPS_TOML)))?;
+        let ops_toml = folder.path(OPS_TOML);
+        if spec.kind != Kind::Kubernetes && ops_toml.exists() {
+            let config = crate::ops::config(Some(&ops_toml))?;
+            let is_missing =
+                |file: &&std::path::Path| file.is_relative() && !ops_toml.with_file_name(file).exists();
+            if let Some(file) = config.files().find(is_missing).filter(|_| spec.kind != Kind::Docker) {
+                let (config, file) = (ops_toml.display(), file.display());
+                return Err(Failure::usage(anyhow!(
+                    "{config} names the file {file}, which is not in its folder"
+                )));
+            }
         }
         let image = spec.blue.image.to_string();
         let gpu_note = gpu_note(&spec);

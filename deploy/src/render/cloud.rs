@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 
 const STACK: Texts = embedded!("templates/": "cloudformation.yaml");
 
+/// The limit of AWS Secrets Manager and of Google's Secret Manager.
+const MAX_SECRET_BYTES: usize = 64 << 10;
+
 const OPS_TOML_HEADER: &str = "\
 # This file is yours: `predis deploy` never overwrites it. The next run puts all files of this folder into secret.json, from
 # which the machines take them. On AWS, the console exports to CloudWatch unless this file sets `export`.
@@ -51,7 +54,14 @@ pub(super) fn render(files: &mut Files<'_>) -> Result<(), Error> {
         "datadog_site": spec.datadog_site,
         "console": console_files(files),
     });
-    files.add("secret.json", &format!("{secret:#}"), Reader::Owner);
+    let text = format!("{secret:#}");
+    if text.len() > MAX_SECRET_BYTES {
+        return Err(Error::Refused(format!(
+            "secret.json would have {} bytes, and a secret manager takes at most {MAX_SECRET_BYTES}: remove large files from console/",
+            text.len()
+        )));
+    }
+    files.add("secret.json", &text, Reader::Owner);
     if spec.kind == Kind::Aws {
         // A running instance applies new certificates, tokens and console files. Other changes must replace it.
         let services = json!([secret["signing_key"], secret["datadog_key"], secret["datadog_site"]]);
@@ -103,6 +113,13 @@ mod tests {
         let renewed = |path| &files.iter().find(|file| file.path == path).unwrap().text;
         assert_ne!(*renewed("secret.json"), text(&spec(), "secret.json"));
         assert_eq!(*renewed("cloudformation.yaml"), text(&spec(), "cloudformation.yaml"));
+    }
+
+    #[test]
+    fn a_secret_that_no_manager_would_take_is_refused() {
+        let mut secrets = Secrets::masked(&spec()).unwrap();
+        secrets.console_files.insert("bundle.crt".to_owned(), "x".repeat(super::MAX_SECRET_BYTES));
+        assert!(render(&spec(), &secrets).err().unwrap().to_string().contains("remove large files"));
     }
 
     #[test]
