@@ -344,7 +344,7 @@ def test_regions(release):
     def install(name, nodes):
         values = {"image": IMAGE, "region": {"name": name, "bootstrap": "eu", "all": layout}}
         values |= {"advertise": {"podServices": {"enabled": True}}, "console": {"enabled": False}, "trainer": {"enabled": False}}
-        values["groups"] = {"blue": {"nodes": nodes, "settings": {"partitions": 16}}}
+        values |= {"groups": {"blue": {"nodes": nodes, "settings": {"partitions": 16}}}, "appendonly": "yes"}
         if name != "eu":
             values |= {"tls": {"caSecret": "predis-ca"}, "auth": {"adminSecret": "predis-admin"}}
         regions[name].helm(values)
@@ -360,6 +360,7 @@ def test_regions(release):
     for region in regions.values():
         region.wait()
     assert home() == "eu"
+    assert us.ctl("config", "get", "appendonly")["value"] == "yes"
     assert ("ap-predis-blue-1", "up", "draining") in eu.nodes()
     with eu.client() as client:
         write_keys(client)

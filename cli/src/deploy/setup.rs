@@ -1,4 +1,4 @@
-//! `predis deploy setup`: creates the users of a Helm release from its mounted Secrets, and sets its first home region.
+//! `predis deploy setup`: creates the users of a Helm release from its mounted Secrets, and applies its settings.
 
 use super::{failure, read};
 use crate::certs::SystemMint;
@@ -39,6 +39,12 @@ pub(super) struct SetupArgs {
     /// Asynchronous replicas in each other region, set together with the home region.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=2))]
     region_copies: u8,
+    /// Cluster setting to apply. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
+    set: Vec<(String, String)>,
+    /// Node to drain once it has joined, such as a witness. May be repeated.
+    #[arg(long, value_name = "NODE")]
+    drain: Vec<String>,
     /// How long to keep retrying.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     timeout: Duration,
@@ -58,6 +64,10 @@ fn user(text: &str) -> Result<User, &'static str> {
         }
         _ => Err("must be NAME:ROLE:DIR"),
     }
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("must be NAME=VALUE")
 }
 
 impl User {
@@ -86,6 +96,8 @@ pub(super) fn run(args: &SetupArgs) -> Result<(), Failure> {
             .map_err(|_| Failure::usage(anyhow!("--user: a name is invalid")))?,
         overlap: args.overlap,
         home: args.home_region.clone().map(|name| HomeRegion { name, copies: args.region_copies }),
+        settings: args.set.clone(),
+        witnesses: args.drain.clone(),
     };
     runtime::block_on(setup.apply(args.timeout, |reason| output::say(format!("retrying: {reason}"))))?
         .map_err(failure)?;

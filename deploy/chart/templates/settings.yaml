@@ -1,6 +1,9 @@
 {{- include "predis.load" . }}
-{{- /* In standalone mode, these settings are directives. */}}
-{{- if not .predis.isStandalone }}
+{{- /*
+In standalone mode, these settings are directives. With several regions, the setup Job applies them: Helm waits for a hook, and
+the nodes wait for regions that are installed later.
+*/}}
+{{- if not (or .predis.isStandalone .Values.region.all) }}
 {{- /* The policy is set first, so that a new log never runs under another one. */}}
 {{- range $weight, $setting := list "appendfsync" "appendonly" }}
 {{- with get $.Values $setting }}

@@ -1,4 +1,4 @@
-{{- /* These Jobs are no hooks. A hook would run only after all pods are ready, and some of them wait for their users. */}}
+{{- /* This Job is no hook. A hook would run only after all pods are ready, and some of them wait for their users. */}}
 {{- include "predis.load" . }}
 {{- if .predis.generates }}
 {{- $args := concat (list "deploy" "setup") (include "predis.clientArgs" . | fromYamlArray) }}
@@ -20,16 +20,17 @@
 {{- $args = concat $args (list (print "--home-region=" .name) (print "--region-copies=" .copies)) }}
 {{- end }}
 {{- end }}
-{{ include "predis.job" (dict "root" $ "name" "setup" "args" $args "volumes" (list $volume) "retries" 20) }}
+{{- range $setting := empty .Values.region.all | ternary list (list "appendfsync" "appendonly") }}
+{{- with get $.Values $setting }}
+{{- $args = append $args (printf "--set=%s=%s" $setting .) }}
 {{- end }}
-
+{{- end }}
 {{- if .predis.region.witness }}
 {{- range $name, $group := .Values.groups }}
 {{- range until (int $group.nodes) }}
-{{- $node := printf "%s%s-%s-%d" $.predis.nodePrefix $.predis.name $name (add1 .) }}
-{{- $args := include "predis.ctlArgs" (list $ "cluster" "drain" $node) | fromJsonArray }}
----
-{{ include "predis.job" (dict "root" $ "name" "witness" "args" $args "retries" 20) }}
+{{- $args = append $args (printf "--drain=%s%s-%s-%d" $.predis.nodePrefix $.predis.name $name (add1 .)) }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{ include "predis.job" (dict "root" $ "name" "setup" "args" $args "volumes" (list $volume) "retries" 20) }}
 {{- end }}

@@ -3,7 +3,10 @@
 use crate::{error::Error, finish::CALL_TIMEOUT, secrets::Tokens, users};
 use futures_util::future::BoxFuture;
 use predis_client::{AdminChannel, Tls, connect_admin};
-use predis_proto::admin::{GetConfigRequest, SetConfigRequest, config_client::ConfigClient};
+use predis_proto::admin::{
+    GetConfigRequest, SetConfigRequest, SetModeRequest, StatusRequest, cluster_client::ClusterClient,
+    config_client::ConfigClient,
+};
 use predis_types::Secret;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tonic::{Code, Status};
@@ -38,6 +41,10 @@ pub struct Setup {
     pub overlap: Duration,
     /// Applied only while the cluster has no home region, so that a failover is never undone.
     pub home: Option<HomeRegion>,
+    /// The names and values of cluster settings, in the order in which they are applied.
+    pub settings: Vec<(String, String)>,
+    /// The names of the nodes that only vote, and so are drained.
+    pub witnesses: Vec<String>,
 }
 
 impl Setup {
@@ -71,11 +78,30 @@ impl Setup {
             .map_err(|error| Error::check("nodes", error, "check that their pods are ready"))?;
         let overlap_ends = (SystemTime::now() + self.overlap).duration_since(UNIX_EPOCH).unwrap_or_default();
         users::synchronize(&admin, &self.tokens, overlap_ends.as_millis() as u64).await.map_err(explain)?;
-        match &self.home {
-            Some(home) => set_first_home(admin, home).await.map_err(explain),
-            None => Ok(()),
+        if let Some(home) = &self.home {
+            set_first_home(admin.clone(), home).await.map_err(explain)?;
         }
+        for (name, value) in self.settings.iter().cloned() {
+            let request = SetConfigRequest { name, value: Some(value) };
+            ConfigClient::new(admin.clone()).set(request).await.map_err(explain)?;
+        }
+        for name in &self.witnesses {
+            drain(admin.clone(), name).await.map_err(explain)?;
+        }
+        Ok(())
     }
+}
+
+/// Drains the running node of that name. A predecessor that has lost its volume has the same name.
+async fn drain(admin: AdminChannel, name: &str) -> Result<(), Status> {
+    let mut cluster = ClusterClient::new(admin);
+    let nodes = cluster.status(StatusRequest::default()).await?.into_inner().nodes;
+    let node = nodes.iter().find(|node| node.name == name && node.status == "up");
+    let node = node.ok_or_else(|| Status::unavailable(format!("{name} has not joined yet")))?;
+    cluster
+        .set_mode(SetModeRequest { node_id: node.id, mode: "draining".to_owned(), force: false })
+        .await
+        .map(drop)
 }
 
 async fn set_first_home(admin: AdminChannel, home: &HomeRegion) -> Result<(), Status> {
