@@ -371,7 +371,10 @@ def test_regions(release):
     eu.kubectl("delete", "statefulset", "predis-blue", "--cascade=orphan")
     for pod in eu.get("pods", "--selector=app.kubernetes.io/name=predis"):
         eu.kubectl("delete", "pod", pod["metadata"]["name"], "--force")
-        eu.kubelet.processes[pod["metadata"]["uid"]].kill()
+        process = eu.kubelet.processes[pod["metadata"]["uid"]]
+        # The kubelet may not have seen the deletion yet, and a lost machine restarts nothing.
+        process.start = lambda: None
+        process.kill()
     eu.kubectl("delete", "pvc", "--all")
     until("us takes over", lambda: us.ctl("cluster", "recover", "us", "--lost=predis-blue-1,predis-blue-2", "--yes"))
     assert home() == "us"
