@@ -250,7 +250,7 @@ fn the_leader_leaves_and_its_process_ends_well() {
         command
     };
     let said = refused(&mut ctl(&first.grpc, "cluster leave first"), 1);
-    assert!(said.contains("the replication factor needs 2 nodes") && said.contains("got 1;"), "{said}");
+    assert!(said.contains("the replication factor needs 2 other nodes") && said.contains("got 1;"), "{said}");
     let left = json(&mut ctl(&first.grpc, "cluster leave first --force --timeout 60s"));
     assert_eq!((&left["node"], &left["member"], &left["seats"]), (&1.into(), &false.into(), &0.into()));
     assert_eq!(first.ended(), 0);
@@ -297,7 +297,7 @@ fn a_drain_moves_keys_to_whoever_is_left_and_takes_none_where_nobody_is() {
     assert!(second.command("GET key").contains("value"), "it moved with its partition");
     // The last one that holds anything has nobody to give it to.
     let said = refused(&mut ctl("cluster drain second --timeout 3s"), 1);
-    assert!(said.contains("no other node is active and up to take over from node 2"), "{said}");
+    assert!(said.contains("second cannot drain: no other node is active and up to take over"), "{said}");
     assert!(second.command("GET key").contains("value"));
     json(&mut ctl("cluster activate first"));
     assert_eq!(json(&mut ctl("nodes first"))["mode"], "active");

@@ -94,7 +94,7 @@ async fn only_the_home_region_counts_toward_the_replication_factor() {
     rig.config().set(home).await.unwrap();
     let too_few = error_of(rig.cluster().set_mode(mode(2, false)).await).1;
     assert!(
-        too_few.contains("needs 2 nodes that are active and up in the home region eu besides node 2"),
+        too_few.contains("node-2 cannot drain: the replication factor needs 2 other nodes that are active and up in the home region eu"),
         "{too_few}"
     );
     rig.cluster().set_mode(mode(4, false)).await.unwrap();
