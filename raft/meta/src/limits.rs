@@ -13,6 +13,13 @@ pub const MAX_TENANTS: usize = 1024;
 /// The maximum number of users in a cluster.
 pub const MAX_USERS: usize = 1024;
 
+/// The maximum size of the name of a user with ACL rules.
+pub const MAX_USER_NAME_BYTES: usize = 512;
+
+/// What [`user_name`] requires.
+pub const USER_NAME_RULE: &str =
+    "must be 1 to 512 bytes of visible UTF-8 text, and not begin with '<' or '>'";
+
 /// The maximum number of users in the bootstrap command, which must fit into one Raft log entry.
 pub const MAX_INITIAL_USERS: usize = 16;
 
@@ -31,7 +38,7 @@ pub const MAX_ACL_BYTES: usize = 1 << 20;
 /// The maximum length of [`crate::ClusterState::acl_history`].
 pub const MAX_ACL_HISTORY: usize = 8192;
 
-/// The maximum length of the requester's name in a command. It fits a user name plus the prefix that marks it as a user.
+/// The maximum length of the requester's name in a command. It fits a plain user name plus the prefix that marks it as a user.
 pub const MAX_ACTOR_BYTES: usize = 80;
 
 /// The maximum number of cluster settings.
@@ -187,9 +194,16 @@ pub fn tenant(tenant: &NewTenant) -> Result<(), Rejected> {
 /// are allowed than in a [`name`]. A leading `<` is reserved for the identities that nodes use among themselves. A leading
 /// `>` is a password whose user name was forgotten.
 pub fn user_name(text: &str) -> Result<(), Rejected> {
-    let is_visible = text.bytes().all(|b| b.is_ascii_graphic());
-    let is_valid = (1..=MAX_NAME_BYTES).contains(&text.len()) && is_visible && !text.starts_with(['<', '>']);
-    ensure(is_valid, "name", text, "must be 1 to 64 visible ASCII characters, and not begin with '<' or '>'")
+    let is_visible =
+        !text.contains(|c: char| c.is_control() || c.is_whitespace() || c == char::REPLACEMENT_CHARACTER);
+    let is_valid =
+        (1..=MAX_USER_NAME_BYTES).contains(&text.len()) && is_visible && !text.starts_with(['<', '>']);
+    ensure(is_valid, "name", text, USER_NAME_RULE)
+}
+
+/// Returns true if every metadata version with ACL rules can record this user name.
+pub fn is_plain_user_name(text: &str) -> bool {
+    text.len() <= MAX_NAME_BYTES && text.is_ascii()
 }
 
 /// Validates a complete user.

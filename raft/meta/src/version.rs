@@ -25,7 +25,7 @@ mod v8;
 
 pub(crate) use chain::{read, write};
 
-use crate::{ClusterState, MetaCommand, VersionTooOld};
+use crate::{Action, ClusterState, MetaCommand, VersionTooOld, limits};
 use chain::{Downgrade, Unsupported, Versioned};
 use v8::V8;
 
@@ -71,6 +71,15 @@ pub const KEY_LOCKS_VERSION: u32 = 9;
 /// The first version whose members know PARTITION REBUILDS.
 pub const REBUILDS_VERSION: u32 = 9;
 
+/// The first version whose members reply LOADING while another loads the snapshot of a Redis.
+pub const FOLLOWING_VERSION: u32 = 9;
+
+/// The first version whose Raft leader honours a requested switchover.
+pub const SWITCHOVER_REQUEST_VERSION: u32 = 9;
+
+/// The first version that records user names which are not [plain](crate::limits::is_plain_user_name).
+pub const USER_NAMES_VERSION: u32 = 9;
+
 /// Encodes `body` for members that support metadata versions up to `version`.
 pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where
@@ -96,6 +105,11 @@ where
     chain::write_at(&v6.downgrade().map_err(too_old)?, version)
 }
 
+fn ensure_plain_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Unsupported> {
+    let are_plain = names.all(|name| limits::is_plain_user_name(name));
+    are_plain.then_some(()).ok_or(Unsupported("a user name that is long or not ASCII"))
+}
+
 impl Versioned for ClusterState {
     const VERSION: u32 = VERSION;
     type Previous = V8<ClusterState>;
@@ -109,6 +123,7 @@ impl Downgrade for ClusterState {
     type Older = V8<ClusterState>;
 
     fn downgrade(&self) -> Result<V8<ClusterState>, Unsupported> {
+        ensure_plain_names(self.users.keys())?;
         Ok(V8(self.clone()))
     }
 }
@@ -126,6 +141,9 @@ impl Downgrade for MetaCommand {
     type Older = V8<MetaCommand>;
 
     fn downgrade(&self) -> Result<V8<MetaCommand>, Unsupported> {
+        if let Action::ChangeUsers { users, .. } = &self.action {
+            ensure_plain_names(users.keys())?;
+        }
         Ok(V8(self.clone()))
     }
 }
