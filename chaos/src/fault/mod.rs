@@ -155,6 +155,7 @@ pub const KINDS: &[&str] = &[
     "slow-node",
     "stop",
     "stopped",
+    "switchover",
     "torn-log",
     "torn-write",
     "upgrade",

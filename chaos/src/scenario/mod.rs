@@ -87,6 +87,7 @@ scenarios! {
     stalls: PAUSES, SLOW_DISKS, WRITE_BURST;
     consecutive_pauses: SCENARIO;
     full_memory_leave: SCENARIO;
+    requested_switchovers: SCENARIO;
 }
 
 /// The scenario of this name.

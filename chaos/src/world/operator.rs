@@ -3,8 +3,9 @@
 //! A wait that should end by itself is left alone, so a run in which it does not fails to come to rest.
 
 use super::{admin::AdminRequest, host::Host, state::World};
+use predis_leader::switchover;
 use predis_meta::{ClusterState, Member, PartitionState};
-use predis_types::lock;
+use predis_types::{PartitionId, lock};
 use std::{collections::BTreeSet, time::Duration};
 
 /// How often the operator polls the cluster.
@@ -28,6 +29,16 @@ impl World {
         let leader = self.leader_host();
         if let Some((leader, id)) = leader.zip(self.hosts.get(&node).and_then(Host::id)) {
             leader.submit(AdminRequest::Forget(id.0));
+        }
+    }
+
+    /// Has an operator request a switchover, as SENTINEL FAILOVER does. The number chooses the partition.
+    pub fn request_switchover(&mut self, choice: u64) {
+        let Some(state) = self.leader_host().and_then(Host::metadata) else { return };
+        let id = PartitionId((choice % state.partitions().len() as u64) as u16);
+        if let Ok(action) = switchover::request(&state, id) {
+            self.record_fault(format!("switchover {id}"));
+            self.operate(action);
         }
     }
 

@@ -19,6 +19,7 @@ pub mod retained;
 mod step_down;
 pub mod succession;
 pub mod survey;
+pub mod switchover;
 #[cfg(test)]
 mod tests;
 pub mod vacancies;

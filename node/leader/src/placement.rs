@@ -13,7 +13,7 @@
 //! If `home-region` is set, all of this applies to that region's members. Every other region gets its own asynchronous replicas.
 //! Those may lack acknowledged writes, so a partition that survives only there waits for an operator.
 
-use crate::{Settings, members::stops_in_place, regions, survey::Survey, vacancy::Resumption};
+use crate::{Settings, members::stops_in_place, regions, survey::Survey, switchover, vacancy::Resumption};
 use predis_meta::{
     ClusterState, Member, Mode, PartitionState, PlacementChange, PlacementKind, limits::MAX_ASSIGNED_REPLICAS,
 };
@@ -235,6 +235,9 @@ fn targets(state: &ClusterState, replication_factor: u8, planner: &Planner) -> V
             old.splice(..0, new);
         }
     }
+    if let Some((id, to)) = switchover::requested(state) {
+        home[usize::from(id.0)].sort_by_key(|node| *node != to);
+    }
     let mut targets: Vec<Target> =
         home.into_iter().map(|home| Target { home, ..Target::default() }).collect();
     let remote = state.nodes().values().filter(|member| regions::is_remote(region, member));
@@ -369,7 +372,7 @@ pub fn count_pending_replicas(state: &ClusterState) -> impl Fn(&PartitionState) 
     }
 }
 
-fn is_in_sync(partition: &PartitionState, node: NodeId) -> bool {
+pub(crate) fn is_in_sync(partition: &PartitionState, node: NodeId) -> bool {
     partition.in_sync.iter().any(|replica| replica.node == node)
 }
 

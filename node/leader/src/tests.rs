@@ -6,6 +6,7 @@ mod failure_detector;
 mod rollouts;
 mod standby;
 mod stopping;
+mod switchover;
 mod vacancy;
 mod voters;
 

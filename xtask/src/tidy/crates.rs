@@ -445,6 +445,19 @@ pub(crate) const CRATES: &[Crate] = &[
         may_use: &["predis-model", "predis-policy", "predis-resp", "predis-shard"],
     },
     Crate {
+        package: "predis-load",
+        folder: "cli/load",
+        is_pure: false,
+        may_use: &[
+            "predis-net",
+            "predis-cli-common",
+            "predis-client",
+            "predis-resp",
+            "predis-trace",
+            "predis-types",
+        ],
+    },
+    Crate {
         package: "predis-replay",
         folder: "cli/replay",
         is_pure: false,
@@ -456,19 +469,6 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-policy",
             "predis-resp",
             "predis-shard",
-            "predis-trace",
-            "predis-types",
-        ],
-    },
-    Crate {
-        package: "predis-load",
-        folder: "cli/load",
-        is_pure: false,
-        may_use: &[
-            "predis-net",
-            "predis-cli-common",
-            "predis-client",
-            "predis-resp",
             "predis-trace",
             "predis-types",
         ],
@@ -608,6 +608,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "chaos",
         is_pure: false,
         may_use: &[
+            "predis-leader",
             "predis-link",
             "predis-log",
             "predis-engine",
