@@ -34,6 +34,7 @@ use predis_persistence::{
 };
 use predis_raft::{Generation, MetaRaft, ProposeError, Published};
 use predis_server::cluster::{access_profiles::send_access_profiles, cluster_bus, topology};
+use predis_server::loaded_users::{self, loaded_after_start};
 use predis_server::{Channels, InheritedCounters, ListenerKind, NodeContext, Subscribers, Tracking};
 use predis_status::Status;
 use predis_types::{
@@ -232,18 +233,26 @@ impl Lifecycle {
             .map_or(Ok(()), |standalone| standalone.check_startup_settings(&self.meta.published().state))?;
         let requirepass =
             standalone.and_then(|standalone| Some(standalone.settings().password.as_ref()?.digest()));
+        let access = &self.config.access;
+        let last_loaded = loaded_users::read(self.meta.disk());
         loop {
             let published = self.meta.published();
-            let action =
-                match standalone.and_then(|standalone| standalone.next_startup_action(&published.state)) {
-                    None => self.config.access.next_startup_action(
-                        &published.state,
-                        requirepass,
-                        self.io.clock.wall_ms(),
-                    )?,
-                    action => action,
-                };
-            let Some(action) = action else { return Ok(published) };
+            let state = &published.state;
+            let action = match standalone.and_then(|standalone| standalone.next_startup_action(state)) {
+                None => access.next_startup_action(
+                    state,
+                    last_loaded.as_ref(),
+                    requirepass,
+                    self.io.clock.wall_ms(),
+                )?,
+                action => action,
+            };
+            let Some(action) = action else {
+                if let Some(loaded) = loaded_after_start(state, access.users.as_ref(), last_loaded.as_ref()) {
+                    loaded_users::write(self.meta.disk(), &loaded).await;
+                }
+                return Ok(published);
+            };
             match self.propose(&self.announcer, action).await {
                 Ok(()) => {}
                 Err(ProposeError::Rejected(rejected)) if !rejected.may_retry() => {

@@ -50,6 +50,46 @@ def test_an_edited_file_applies_at_the_next_start(lab, aclfile):
     assert (may(node, "ann", "DEL a"), may(node, "ann", "GET a"), may(node, "bob", "GET a")) == (True, False, False)
 
 
+@pytest.mark.parametrize("mode", ["standalone", "server"])
+def test_a_temporary_grant_ends_when_the_file_returns_to_its_earlier_content(lab, aclfile, mode):
+    nodes = lab.cluster("--aclfile", aclfile, mode=mode)
+    aclfile.write_text(USERS.replace("+set", "+@all") + "user visitor on >secret ~* +@all\n")
+    assert nodes[1].client.acl_load()
+    aclfile.write_text(USERS)
+    for node in nodes:
+        node.stop()
+        node.start()
+        nodes.settle()
+    assert not any(may(node, "ann", "DEL a") or may(node, "visitor", "GET a") for node in nodes)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("name", ["admin", "josé", "v-token-" + "x" * 200], ids=["admin", "utf-8", "long"])
+def test_any_user_name_works_in_a_closed_cluster(lab, aclfile, name):
+    aclfile.write_text(f"user default off\nuser {name} on >secret ~* &* +@all -@timeseries\n")
+    node = lab.standalone("--aclfile", aclfile, "--require-auth")
+    token = (node.data_dir / "admin.token").read_text().strip()
+    for _ in range(2):
+        client = node.connect(username=name, password="secret")
+        assert client.acl_whoami() == name
+        assert client.acl_setuser("other", enabled=True) and client.acl_load() and client.acl_save()
+        assert node.connect(username="admin", password=token).ping()
+        node.stop()
+        node.start()
+
+
+@pytest.mark.quick
+def test_what_a_role_adds_to_the_rules_is_logged_and_can_be_avoided(lab):
+    node = lab.node("server").start()
+    for name, extra in [("ann", ""), ("bob", "+ping")]:
+        node.client.execute_command(f"ACL SETUSER {name} on >a-long-password-of-{name} ~* &* +@read +@write {extra}")
+    node.wait_logged("The role adds these commands")
+    [warning] = [line for line in node.log().splitlines() if "The role adds" in line]
+    assert all(word in warning for word in ['"ann"', " eval ", " publish "])
+    with Connection(node.port, "bob", "a-long-password-of-bob") as bob:
+        assert [bob("SET a 1"), bob("PUBLISH a 1")[:6]] == ["OK", "NOPERM"]
+
+
 def test_redis_and_predis_read_each_others_files(lab, aclfile):
     rules = "on >secret %R~a* %W~b &news +@read -keys +select|0 (~c* +set) (&x +publish)"
     node = lab.standalone("--aclfile", aclfile)

@@ -152,7 +152,13 @@ impl Identity {
         match self.service {
             Some(Service::Trainer) => "built-in-trainer".to_owned(),
             _ if self.is_anonymous() => self.user.to_string(),
-            _ => format!("user:{}", self.user),
+            _ => {
+                let escaped = self
+                    .user
+                    .chars()
+                    .flat_map(|c| if c.is_ascii() { vec![c] } else { c.escape_unicode().collect() });
+                "user:".chars().chain(escaped).take(predis_meta::limits::MAX_ACTOR_BYTES).collect()
+            }
         }
     }
 

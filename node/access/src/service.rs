@@ -5,6 +5,7 @@
 
 use crate::Identity;
 use bytes::Bytes;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use predis_resp::{CommandId, KeyFlag, Role, find};
 use predis_types::Secret;
 
@@ -26,7 +27,10 @@ impl Service {
         Secret::new(match self {
             Service::Trainer => format!("{internal_token}.trainer"),
             Service::Console => format!("{internal_token}.console"),
-            Service::Viewer(user) => format!("{internal_token}.viewer.{user}"),
+            // A token is sent in a header, which takes only ASCII.
+            Service::Viewer(user) => {
+                format!("{internal_token}.viewer.{}", utf8_percent_encode(user, NON_ALPHANUMERIC))
+            }
         })
     }
 
@@ -36,7 +40,9 @@ impl Service {
         let service = match name {
             "trainer" => Service::Trainer,
             "console" => Service::Console,
-            _ => Service::Viewer(name.strip_prefix("viewer.")?.to_owned()),
+            _ => Service::Viewer(
+                percent_decode_str(name.strip_prefix("viewer.")?).decode_utf8().ok()?.into_owned(),
+            ),
         };
         Some((internal_token, service))
     }
@@ -44,17 +50,18 @@ impl Service {
 
 impl Identity {
     /// Returns the role in the console that the user's RESP permissions amount to. Its pages show statistics and the names of keys,
-    /// so an operator must be allowed to run INFO and to read every key.
+    /// so an operator must be allowed to run INFO, and either to read every key or to run SCAN, which lists all names.
     pub fn console_role(&self) -> Role {
         let permissions = &self.permissions;
         let args = [Bytes::from_static(b"GET"), Bytes::new()];
         let reads_all_keys = find(b"GET").is_some_and(|get| {
             permissions.check_prefixes(get, &args, &[Bytes::new()], KeyFlag::Access).is_ok()
         });
+        let allows = |id| permissions.allows_command(id);
         if permissions.allows_all() {
             Role::Admin
-        } else if reads_all_keys
-            && [CommandId::Get, CommandId::Info].iter().all(|id| permissions.allows_command(*id))
+        } else if allows(CommandId::Info)
+            && (reads_all_keys && allows(CommandId::Get) || allows(CommandId::Scan))
         {
             Role::Operator
         } else {

@@ -3,18 +3,9 @@
 use crate::RuleError;
 use predis_resp::{Category, CommandId, CommandSpec, Flag, Role, commands, find};
 
-/// The commands and categories of Redis and Valkey that Predis does not have. Real files name them, so a rule may too.
-const FOREIGN_NAMES: &str = "\
-    @array arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
-    arscan arseek arset client|capa client|import-source clusterscan cluster|addslots cluster|addslotsrange cluster|bumpepoch \
-    cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover \
-    cluster|flushslot cluster|flushslots cluster|forget cluster|getslotmigrations cluster|links cluster|meet \
-    cluster|migrateslots cluster|migration cluster|myshardid cluster|replicas cluster|replicate cluster|reset \
-    cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats cluster|syncslots commandlog \
-    commandlog|get commandlog|help commandlog|len commandlog|reset failover hotkeys hotkeys|get hotkeys|help hotkeys|reset \
-    hotkeys|start hotkeys|stop latency|graph memory|doctor memory|malloc-stats memory|purge module|load module|loadex \
-    module|unload restore-asking script|debug script|show trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks \
-    vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord";
+/// The commands and categories of Redis, Valkey, their modules and Sentinel that Predis does not have. Real files name them, so a
+/// rule may too.
+const FOREIGN_NAMES: &str = include_str!("foreign_names.txt");
 
 /// The subcommands of PARTITION, each with the command whose work it does. A rule for that command also applies to the
 /// subcommand, so that `-flushall` cannot be evaded, and so that the Rust client works for a user with `+dbsize`.
@@ -45,7 +36,7 @@ const BITMAP_WORDS: usize = CommandId::ALL.len().div_ceil(64);
 
 /// Returns true for the lowercase name of a command, subcommand or `@category` that only Redis or Valkey has.
 pub(crate) fn is_foreign(name: &[u8]) -> bool {
-    FOREIGN_NAMES.split(' ').any(|foreign| foreign.as_bytes() == name)
+    FOREIGN_NAMES.split_whitespace().any(|foreign| foreign.as_bytes() == name)
 }
 
 /// Iterates over all commands and subcommands.
@@ -115,6 +106,14 @@ impl CommandRules {
     pub(crate) fn is_within(&self, other: &CommandRules) -> bool {
         CommandId::ALL.iter().all(|id| !self.contains(*id) || other.contains(*id))
             && self.first_args.iter().all(|entry| other.contains(entry.0) || other.first_args.contains(entry))
+    }
+
+    /// Iterates over the commands and subcommands that these rules allow, and `other` does not. Those that Predis derives from
+    /// others are left out.
+    pub(crate) fn beyond(&self, other: &CommandRules) -> impl Iterator<Item = &'static CommandSpec> {
+        let is_named =
+            |spec: &CommandSpec| spec.subcommands.is_empty() && !spec.name.starts_with("partition|");
+        all_specs().filter(move |spec| is_named(spec) && self.contains(spec.id) && !other.contains(spec.id))
     }
 
     /// Returns the rules in the form in which Redis shows them.

@@ -8,6 +8,8 @@
 mod commands;
 mod definition;
 mod error;
+mod loaded;
+mod merge;
 mod patterns;
 mod permissions;
 mod renames;
@@ -22,10 +24,11 @@ mod tests;
 
 pub use definition::{ChannelDefault, Definition};
 pub use error::{InvalidRule, RuleError};
+pub use loaded::LoadedUsers;
 pub use permissions::{Denied, Permissions};
 pub use renames::{Renames, Resolved};
 pub use roles::role_of;
 pub use selector::Selector;
 pub use set_user::{Author, ChangeError, SetUser, action_to_store, change_users};
-pub use startup::{Startup, plan_startup};
-pub use user_list::{LineError, UserList};
+pub use startup::{Startup, loaded_after_start, plan_startup};
+pub use user_list::{ADMIN_USER, LineError, RENAMED_ADMIN_USER, UserList};

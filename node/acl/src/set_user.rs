@@ -5,8 +5,8 @@ use crate::definition::digest_of;
 use crate::roles::role_after;
 use crate::{ChannelDefault, Definition, InvalidRule, Permissions};
 use predis_meta::{
-    ACL_VERSION, Action, ClusterState, DEFAULT_USER, NewToken, NewUser, Rejected, Token, User, UserRole,
-    limits,
+    ACL_VERSION, Action, ClusterState, DEFAULT_USER, NewToken, NewUser, Rejected, Token, USER_NAMES_VERSION,
+    User, UserRole, limits,
 };
 use predis_resp::CommandId;
 use predis_types::{TenantId, limits::MAX_TOKENS};
@@ -95,6 +95,16 @@ impl<A: AsRef<[u8]>> SetUser<'_, A> {
             definition.passwords.clear();
         }
         Ok(stored_user(self.name, &definition, found, self.now_ms))
+    }
+
+    /// Returns the commands that `user` has through its role, although the rules alone would not allow them.
+    pub fn added_by_role(&self, user: &User) -> Vec<&'static str> {
+        let mut written = Definition::new(self.channels);
+        if !user.has_role_commands() || written.apply(self.rules, self.channels).is_err() {
+            return Vec::new();
+        }
+        let stored = Definition::of_user(user);
+        stored.root().commands.beyond(&written.root().commands).map(|spec| spec.name).collect()
     }
 
     fn named_user(&self, state: &ClusterState, found: Option<&User>) -> Result<User, ChangeError> {
@@ -247,6 +257,16 @@ pub fn change_users(
     }
     if !supports_rules(state) {
         return Err(ChangeError::ClusterTooOld);
+    }
+    if let Some(name) = users.keys().find(|name| !limits::is_plain_user_name(name))
+        && state.metadata_version() < USER_NAMES_VERSION
+    {
+        let rule = "must be at most 64 ASCII characters until all nodes are upgraded".into();
+        return Err(ChangeError::Rejected(Rejected::Invalid {
+            field: "name".into(),
+            value: name.clone(),
+            rule,
+        }));
     }
     Ok(Some(Action::ChangeUsers { expect: state.users_digest(), users, acl_history }))
 }

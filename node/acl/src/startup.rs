@@ -1,12 +1,13 @@
 //! Decides which of the users in a starting node's configuration are stored in the cluster metadata.
 //!
-//! The metadata outlives the process, and other nodes change it. A file may therefore be older than the users that it describes,
-//! and must not bring back what was removed since. The cluster remembers every line that it has loaded or saved, so an edit can
-//! be told from a stale line.
+//! The metadata outlives the process, and commands and other nodes change it. So a node applies only the edits since it last loaded
+//! its file. A node that has never loaded one relies on the cluster's history of all lines, by which it tells a stale line from a
+//! new one.
 
-use crate::set_user::supports_rules;
+use crate::merge::{Versions, merge};
+use crate::set_user::{stored_user, supports_rules};
 use crate::user_list::{file_users, fingerprint, from_file, is_reserved, line_fingerprint};
-use crate::{ChangeError, Definition, UserList, change_users};
+use crate::{ADMIN_USER, ChangeError, Definition, LoadedUsers, UserList, change_users};
 use predis_meta::{Action, ClusterState, DEFAULT_USER, User};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +18,19 @@ pub struct Startup {
     pub action: Option<Action>,
     /// The users that stay although their lines differ or are gone.
     pub skipped: Vec<String>,
+    /// The names in the file that belong to users with tokens, or to other tenants.
+    pub reserved: Vec<String>,
 }
 
-/// Plans the start of a node. `list` is `None` if the node has neither an ACL file nor `user` lines. `requirepass` is the digest
-/// of its password.
+/// Plans the start of a node. `list` is `None` if the node has neither an ACL file nor `user` lines. `loaded` is what it last
+/// loaded, and `requirepass` is the digest of its password.
 ///
 /// # Errors
 /// Fails if the list restricts anything, and the cluster cannot store ACL rules yet.
 pub fn plan_startup(
     state: &ClusterState,
     list: Option<&UserList>,
+    loaded: Option<&LoadedUsers>,
     requirepass: Option<&str>,
     now_ms: u64,
 ) -> Result<Startup, ChangeError> {
@@ -47,8 +51,10 @@ pub fn plan_startup(
         return list.users.iter().all(is_compatible).then(Startup::default).ok_or(ChangeError::ClusterTooOld);
     }
 
-    let mut users = BTreeMap::new();
+    let mut users = BTreeMap::from_iter(list.renamed_admin(state));
+    let frees_admin = !users.is_empty();
     let mut skipped = Vec::new();
+    let mut reserved = Vec::new();
     for (name, definition) in &list.users {
         let stored = state.users().get(name);
         let is_default = name == DEFAULT_USER;
@@ -57,10 +63,20 @@ pub fn plan_startup(
         } else {
             stored.map(Definition::of_user)
         };
-        if is_reserved(state, name) {
-            skipped.push(name.clone());
-        } else if planner.applies(list, name, definition, current.as_ref()) {
+        let verdict = match loaded {
+            _ if frees_admin && name == ADMIN_USER => Verdict::Replace,
+            _ if is_reserved(state, name) => {
+                reserved.push(name.clone());
+                continue;
+            }
+            Some(loaded) => planner.after_edit(loaded, list, name, current.as_ref()),
+            None => Verdict::replace_if(planner.applies(list, name, definition, current.as_ref())),
+        };
+        if verdict == Verdict::Replace {
             users.insert(name.clone(), from_file(state, name, definition, now_ms));
+        } else if let Verdict::Merge(merged) = verdict {
+            users.insert(name.clone(), stored_user(name, &merged, stored, now_ms));
+            skipped.push(name.clone());
         } else if let Some(mut open) =
             current.filter(|current| is_default && current.nopass && !definition.nopass)
             && requirepass.is_none()
@@ -68,30 +84,64 @@ pub fn plan_startup(
             // A node whose file asks for a password never starts without one.
             open.nopass = false;
             open.passwords.clone_from(&definition.passwords);
-            users.insert(name.clone(), crate::set_user::stored_user(name, &open, stored, now_ms));
+            users.insert(name.clone(), stored_user(name, &open, stored, now_ms));
         } else if !is_default || !is_same(definition, &Definition::of_default_user(stored, requirepass)) {
             skipped.push(name.clone());
         }
     }
-    let is_new_list = !planner.history.contains(&list.fingerprint());
     for user in file_users(state).filter(|user| !list.users.contains_key(&user.name)) {
         let was_listed = planner.history.contains(&fingerprint(user.name.as_bytes()));
-        let is_removed = if user.name == DEFAULT_USER {
-            // That gives it all permissions, so it needs another password.
-            is_new_list && planner.is_alone && is_from_file(user) && requirepass.is_some()
-        } else if planner.is_alone {
-            is_new_list || is_from_file(user)
-        } else {
-            // An empty file is more likely to be damaged than to speak for the whole cluster.
-            is_new_list && !list.users.is_empty()
+        let is_gone = match loaded {
+            Some(loaded) => loaded.list.users.contains_key(&user.name) && !is_truncated(state, list, loaded),
+            None => was_listed && planner.is_gone_from_first_file(list, user),
         };
-        if was_listed && is_removed {
+        // Without its rules the default user has all permissions, so it needs another password.
+        let may_go =
+            user.name != DEFAULT_USER || planner.is_alone && is_from_file(user) && requirepass.is_some();
+        if is_gone && may_go {
             users.insert(user.name.clone(), None);
         } else if was_listed && is_from_file(user) {
             skipped.push(user.name.clone());
         }
     }
-    Ok(Startup { action: change_users(state, users, Some(list.extend_history(state)))?, skipped })
+    Ok(Startup { action: change_users(state, users, Some(list.extend_history(state)))?, skipped, reserved })
+}
+
+/// Returns what a node should remember once its plan has no action left, or `None` if that is still `before`.
+pub fn loaded_after_start(
+    state: &ClusterState,
+    list: Option<&UserList>,
+    before: Option<&LoadedUsers>,
+) -> Option<LoadedUsers> {
+    let loaded = match (list, before) {
+        _ if !supports_rules(state) => return None,
+        (Some(list), Some(before)) if is_truncated(state, list, before) => return None,
+        (Some(list), _) => LoadedUsers::new(list, state),
+        // A sole member has dropped the users of its file, which is like loading an empty one.
+        (None, Some(_)) if state.nodes().len() == 1 => LoadedUsers::new(&UserList::default(), state),
+        (None, _) => return None,
+    };
+    (Some(&loaded) != before).then_some(loaded)
+}
+
+/// Returns true if a file has lost several users and has none left. That is more likely damage than a decision for the whole cluster.
+fn is_truncated(state: &ClusterState, list: &UserList, loaded: &LoadedUsers) -> bool {
+    state.nodes().len() > 1 && list.users.is_empty() && loaded.list.users.len() > 1
+}
+
+/// What a line does to its user.
+#[derive(PartialEq, Eq)]
+enum Verdict {
+    Keep,
+    Replace,
+    /// The user becomes this combination of the line and a command's changes.
+    Merge(Definition),
+}
+
+impl Verdict {
+    fn replace_if(applies: bool) -> Verdict {
+        if applies { Verdict::Replace } else { Verdict::Keep }
+    }
 }
 
 struct Planner<'s> {
@@ -102,7 +152,55 @@ struct Planner<'s> {
 }
 
 impl Planner<'_> {
-    /// Returns true if a line replaces the `current` definition of its user.
+    /// Decides on the line of the user `name`, for a node that has `loaded` its file before.
+    fn after_edit(
+        &self,
+        loaded: &LoadedUsers,
+        list: &UserList,
+        name: &str,
+        current: Option<&Definition>,
+    ) -> Verdict {
+        let line = &list.users[name];
+        let base = loaded.list.users.get(name);
+        let are_same = |one: Option<&Definition>, other: Option<&Definition>| {
+            one.zip(other).is_some_and(|(one, other)| is_same(one, other))
+        };
+        // A line that is unchanged may mean something else, because `acl-pubsub-default` has changed.
+        if are_same(base, Some(line)) || are_same(base, list.with_other_channels.get(name)) {
+            return Verdict::replace_if(are_same(current, Some(line)) || are_same(current, base));
+        }
+        if current.is_some_and(|current| line.is_within(current)) {
+            return Verdict::Replace;
+        }
+        // Another node has applied this edit already, so what the user lacks of it was taken away afterwards.
+        let entry = line_fingerprint(name, line);
+        if self.history.contains(&entry) && !loaded.history.contains(&entry) {
+            return Verdict::Keep;
+        }
+        let was_changed_by_command = self.state.users().get(name).is_some_and(|user| !is_from_file(user));
+        match (base, current) {
+            _ if self.is_alone => Verdict::Replace,
+            (Some(_), None) => Verdict::Keep,
+            _ if !was_changed_by_command => Verdict::Replace,
+            (Some(base), Some(current)) => match merge(Versions { base, line, current }) {
+                merged if is_same(&merged, line) => Verdict::Replace,
+                merged => Verdict::Merge(merged),
+            },
+            (None, _) => Verdict::Keep,
+        }
+    }
+
+    /// Returns true if a node's first file removes a user that an earlier file of the cluster had.
+    fn is_gone_from_first_file(&self, list: &UserList, user: &User) -> bool {
+        let is_new_list = !self.history.contains(&list.fingerprint());
+        if self.is_alone {
+            is_new_list || is_from_file(user) && user.name != DEFAULT_USER
+        } else {
+            is_new_list && !list.users.is_empty()
+        }
+    }
+
+    /// Returns true if a line of a node's first file replaces the `current` definition of its user.
     fn applies(&self, list: &UserList, name: &str, line: &Definition, current: Option<&Definition>) -> bool {
         if current.is_some_and(|current| is_same(current, line)) {
             return true;
@@ -138,7 +236,10 @@ impl Planner<'_> {
             dropped.iter().map(|user| line_fingerprint(&user.name, &Definition::of_user(user))).collect();
         let history = self.state.acl_history().iter().copied().filter(|entry| !forgotten.contains(entry));
         let users = dropped.iter().map(|user| (user.name.clone(), None)).collect();
-        Ok(Startup { action: change_users(self.state, users, Some(history.collect()))?, skipped: Vec::new() })
+        Ok(Startup {
+            action: change_users(self.state, users, Some(history.collect()))?,
+            ..Startup::default()
+        })
     }
 }
 

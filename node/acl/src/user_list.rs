@@ -1,12 +1,19 @@
 //! The users that an ACL file or the `user` lines of redis.conf define, and what ACL LOAD and ACL SAVE do with them.
 //!
-//! A file describes the users of the default tenant that have rules and no tokens. It never changes any other user.
+//! A file describes the users of the default tenant that have rules and no tokens. It never changes any other user, except
+//! that the admin with the first token gives up its name, which the operator has not chosen.
 
 use crate::set_user::stored_user;
 use crate::{ChangeError, ChannelDefault, Definition, InvalidRule, RuleError, change_users};
 use predis_meta::{Action, ClusterState, DEFAULT_USER, User, limits};
 use predis_types::{TenantId, TokenDigest};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The user who gets the first token of a cluster that requires authentication.
+pub const ADMIN_USER: &str = "admin";
+
+/// That user's name once a file has defined an `admin` of its own.
+pub const RENAMED_ADMIN_USER: &str = "predis-admin";
 
 /// An invalid line of an ACL file. The message never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,10 +76,7 @@ impl UserList {
         let name = String::from_utf8_lossy(name).into_owned();
         // If the name was left out, this may be a password.
         if limits::user_name(&name).is_err() {
-            return Err(
-                "the user name must be 1 to 64 visible ASCII characters, and not begin with '<' or '>'"
-                    .into(),
-            );
+            return Err(format!("the user name {}", limits::USER_NAME_RULE));
         }
         if self.users.contains_key(&name) {
             return Err(format!("Duplicate user '{name}' found"));
@@ -132,7 +136,18 @@ impl UserList {
 
     /// Returns a name in the list that belongs to a user whom files cannot change.
     pub fn conflict<'l>(&'l self, state: &ClusterState) -> Option<&'l str> {
-        self.users.keys().map(String::as_str).find(|name| is_reserved(state, name))
+        let frees_admin = self.renamed_admin(state).is_some();
+        let mut names = self.users.keys().map(String::as_str);
+        names.find(|name| is_reserved(state, name) && !(frees_admin && *name == ADMIN_USER))
+    }
+
+    /// Returns the admin with tokens under its new name, if this list needs its present one.
+    pub(crate) fn renamed_admin(&self, state: &ClusterState) -> Option<(String, Option<User>)> {
+        let admin = state.users().get(ADMIN_USER).filter(|_| self.users.contains_key(ADMIN_USER))?;
+        let name = RENAMED_ADMIN_USER.to_owned();
+        let is_free = !state.users().contains_key(&name) && !self.users.contains_key(&name);
+        (is_free && admin.tenant == TenantId::default() && !admin.tokens.is_empty())
+            .then(|| (name.clone(), Some(User { name, ..admin.clone() })))
     }
 
     /// Returns the action of ACL LOAD, which replaces all users that a file can describe. The list must have no
@@ -146,7 +161,11 @@ impl UserList {
             .users
             .iter()
             .map(|(name, definition)| (name.clone(), from_file(state, name, definition, now_ms)));
-        change_users(state, removed.chain(loaded).collect(), Some(self.extend_history(state)))
+        change_users(
+            state,
+            removed.chain(loaded).chain(self.renamed_admin(state)).collect(),
+            Some(self.extend_history(state)),
+        )
     }
 
     /// Returns the action that records that this list has been written to a file.

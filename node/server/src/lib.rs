@@ -33,7 +33,7 @@ pub mod stats;
 mod transaction;
 pub mod tunables;
 
-pub use access::{AccessConfig, ConsoleUser};
+pub use access::{AccessConfig, ConsoleUser, loaded_users};
 pub use clients::session::{ListenerKind, Session};
 pub use connection::handover::Handover;
 pub use connection::loading::{EMPTY_NODE_ERROR, reject_all_commands, reject_as_empty};

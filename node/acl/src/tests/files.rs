@@ -16,16 +16,30 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node, and returns the users whose lines are skipped.
+    /// Starts a node that has never loaded a file, and returns the users whose lines are skipped.
     fn start(&mut self, text: Option<&str>) -> Vec<String> {
         self.start_with(text.map(list))
     }
 
     fn start_with(&mut self, list: Option<UserList>) -> Vec<String> {
+        self.start_node(&mut None, list)
+    }
+
+    /// Starts the node that remembers `loaded`.
+    fn restart(&mut self, loaded: &mut Option<LoadedUsers>, text: &str) -> Vec<String> {
+        self.start_node(loaded, Some(list(text)))
+    }
+
+    fn start_node(&mut self, loaded: &mut Option<LoadedUsers>, list: Option<UserList>) -> Vec<String> {
         for _ in 0..3 {
-            match plan_startup(&self.0, list.as_ref(), None, 5).unwrap() {
+            match plan_startup(&self.0, list.as_ref(), loaded.as_ref(), None, 5).unwrap() {
                 Startup { action: Some(action), .. } => self.apply(action),
-                Startup { skipped, .. } => return skipped,
+                Startup { skipped, reserved, .. } => {
+                    if let Some(after) = loaded_after_start(&self.0, list.as_ref(), loaded.as_ref()) {
+                        *loaded = Some(LoadedUsers::decode(&after.encode()).unwrap());
+                    }
+                    return [skipped, reserved].concat();
+                }
             }
         }
         panic!("the start does not end")
@@ -124,7 +138,7 @@ fn an_edited_file_applies_and_the_file_before_it_is_then_stale() {
 }
 
 #[test]
-fn an_earlier_file_takes_rights_away_only_on_a_sole_member() {
+fn an_earlier_file_on_a_new_node_takes_rights_away_only_on_a_sole_member() {
     for (mut cluster, keeps_rights) in [(Cluster::new(), false), (Cluster::with_two_nodes(), true)] {
         for text in [NARROW, WIDE, NARROW] {
             cluster.start(Some(text));
@@ -178,7 +192,117 @@ fn files_leave_users_with_tokens_and_of_other_tenants_alone() {
 #[test]
 fn a_cluster_with_old_members_starts_only_with_the_lines_that_they_accept() {
     let cluster = Cluster::of_version(7);
-    let plan = |text| plan_startup(&cluster.0, Some(&list(text)), None, 5);
+    let plan = |text| plan_startup(&cluster.0, Some(&list(text)), None, None, 5);
     assert_eq!(plan("user default on nopass ~* +@all"), Ok(Startup::default()));
     assert_eq!(plan(NARROW), Err(ChangeError::ClusterTooOld));
+}
+
+#[test]
+fn a_return_to_an_earlier_file_applies_in_both_directions() {
+    for mut cluster in [Cluster::new(), Cluster::with_two_nodes()] {
+        let mut node = None;
+        for text in [NARROW, WIDE, NARROW, WIDE, NARROW] {
+            assert_eq!(cluster.restart(&mut node, text), [""; 0]);
+            assert_eq!([cluster.may("ann", "set a 1"), cluster.may("bob", "get a")], [text == WIDE; 2]);
+        }
+    }
+}
+
+#[test]
+fn an_unchanged_file_neither_grants_nor_revokes() {
+    for (stale, edited) in [(NARROW, WIDE), (WIDE, NARROW)] {
+        let (mut cluster, mut first, mut second) = (Cluster::with_two_nodes(), None, None);
+        cluster.restart(&mut first, stale);
+        cluster.restart(&mut second, stale);
+        cluster.restart(&mut first, edited);
+        assert_eq!(cluster.restart(&mut second, stale), ["ann", "bob"]);
+        assert_eq!([cluster.may("ann", "set a 1"), cluster.may("bob", "get a")], [edited == WIDE; 2]);
+    }
+}
+
+#[test]
+fn an_edit_that_another_node_has_applied_grants_nothing_again() {
+    let (mut cluster, mut node) = (Cluster::with_two_nodes(), None);
+    cluster.restart(&mut node, NARROW);
+    cluster.load(WIDE);
+    cluster.set(DEFAULT, "ann -set").unwrap();
+    cluster.remove("bob");
+    assert_eq!(cluster.restart(&mut node, WIDE), ["ann", "bob"]);
+    assert!(!cluster.may("ann", "set a 1") && !cluster.may("bob", "get a"));
+}
+
+#[test]
+fn the_revocations_of_an_edit_and_of_a_command_both_hold() {
+    let (mut cluster, mut node) = (Cluster::with_two_nodes(), None);
+    cluster.restart(&mut node, "user ann on >old ~a ~b ~c +get +set +del");
+    cluster.set(DEFAULT, "ann resetpass >new resetkeys ~a ~c -set").unwrap();
+    let passwords = Definition::of_user(cluster.user("ann")).passwords;
+    assert_eq!(cluster.restart(&mut node, "user ann on >old ~a ~b ~d +get +set +incr"), ["ann"]);
+    let allowed = ["get a", "get b", "get c", "get d", "set a 1", "del a", "incr a"]
+        .map(|line| cluster.may("ann", line));
+    assert_eq!(allowed, [true, false, false, true, false, false, true]);
+    assert_eq!(Definition::of_user(cluster.user("ann")).passwords, passwords);
+}
+
+#[test]
+fn an_emptied_file_removes_one_user_but_not_several() {
+    for (text, keeps_users) in [(NARROW, false), (WIDE, true)] {
+        let (mut cluster, mut node) = (Cluster::with_two_nodes(), None);
+        for text in [text, "", ""] {
+            cluster.restart(&mut node, text);
+        }
+        assert_eq!(cluster.may("ann", "get a"), keeps_users);
+        cluster.restart(&mut node, "user cy on >r ~* +get");
+        assert!(!cluster.may("ann", "get a"));
+    }
+}
+
+#[test]
+fn a_sole_member_that_remembers_its_file_gets_its_users_back_after_a_start_without_it() {
+    let (mut cluster, mut node) = (Cluster::new(), None);
+    cluster.restart(&mut node, WIDE);
+    cluster.start_node(&mut node, None);
+    assert!(!cluster.may("ann", "get a"));
+    cluster.restart(&mut node, WIDE);
+    assert!(cluster.may("ann", "get a"));
+}
+
+#[test]
+fn a_damaged_record_of_the_loaded_users_is_noticed() {
+    let bytes = LoadedUsers::new(&list(WIDE), &Cluster::new().0).encode();
+    assert!((0..bytes.len() - 1).all(|len| LoadedUsers::decode(&bytes[..len]).is_none()));
+}
+
+#[test]
+fn the_admin_with_the_first_token_gives_its_name_to_a_file() {
+    const FILE: &str = "user admin on >p ~a +get";
+    for apply in [Cluster::load, |cluster: &mut Cluster, text: &str| drop(cluster.start(Some(text)))] {
+        let mut cluster = Cluster::new();
+        cluster.set(ADMIN, "admin on >a-token-of-some-length ~* &* +@all").unwrap();
+        let tokens = cluster.user("admin").tokens.clone();
+        assert_eq!(list(FILE).conflict(&cluster.0), None);
+        apply(&mut cluster, FILE);
+        assert!(cluster.may("admin", "get a") && !cluster.may("admin", "get b"));
+        assert_eq!((&cluster.user("predis-admin").tokens, cluster.user("admin").tokens.len()), (&tokens, 0));
+    }
+}
+
+#[test]
+fn long_names_and_other_alphabets_wait_for_the_upgrade() {
+    for name in ["josé".to_owned(), "v".repeat(200)] {
+        let text = format!("user {name} on >p ~* +get");
+        let mut cluster = Cluster::new();
+        cluster.start(Some(&text));
+        assert!(cluster.may(&name, "get a"));
+        let plan = plan_startup(&Cluster::of_version(8).0, Some(&list(&text)), None, None, 5);
+        assert!(matches!(plan, Err(ChangeError::Rejected(_))));
+    }
+}
+
+#[test]
+fn rules_may_name_the_commands_of_modules_but_not_misspelt_ones() {
+    list("user ann +@timeseries -@bloom +TS.ADD -bf.add +ft.config|get +sentinel|reset");
+    for rule in ["+@timeserie", "+ts.ad", "-ft.agregate"] {
+        assert!(UserList::parse(format!("user ann {rule}").as_bytes(), ChannelDefault::None).is_err());
+    }
 }

@@ -5,6 +5,7 @@
 use crate::clients::session::{ListenerKind, Session};
 use crate::context::NodeContext;
 use predis_access::{DEFAULT_USER, Identity, WrongPass};
+use predis_acl::{ADMIN_USER, RENAMED_ADMIN_USER};
 use predis_client::Credentials;
 use predis_rollout::Labels;
 use predis_types::TokenDigest;
@@ -69,8 +70,11 @@ pub(crate) fn authenticate(
         return access.forwarded(name).ok_or(WrongPass);
     }
     if name != DEFAULT_USER {
+        // Clients still present the first token under the name that a file has taken.
+        let renamed = || (name == ADMIN_USER).then(|| access.authenticate(Some(RENAMED_ADMIN_USER), secret));
         return access
             .authenticate(user, secret)
+            .or_else(|wrong| renamed().unwrap_or(Err(wrong)))
             .or_else(|_| access.authenticate_password(name, &presented, None));
     }
     match anonymous(context) {

@@ -1,6 +1,6 @@
 //! [`AccessConfig`]: the users, renamed commands and internal token that a node starts with.
 
-use predis_acl::{Definition, Renames, UserList, plan_startup};
+use predis_acl::{ChangeError, Definition, LoadedUsers, RENAMED_ADMIN_USER, Renames, UserList, plan_startup};
 use predis_io::TextFile;
 use predis_meta::{Action, ClusterState, DEFAULT_USER};
 use predis_types::{Secret, TokenDigest};
@@ -28,14 +28,26 @@ impl AccessConfig {
     pub fn next_startup_action(
         &self,
         state: &ClusterState,
+        loaded: Option<&LoadedUsers>,
         requirepass: Option<TokenDigest>,
         now_ms: u64,
     ) -> Result<Option<Action>, String> {
         let requirepass = requirepass.map(|digest| digest.to_string());
-        let startup = plan_startup(state, self.users.as_ref(), requirepass.as_deref(), now_ms).map_err(|_| {
-            "ACL users cannot be loaded until all members of the cluster have been upgraded: start this node without them first"
+        let startup = plan_startup(state, self.users.as_ref(), loaded, requirepass.as_deref(), now_ms);
+        let startup = startup.map_err(|error| match error {
+            ChangeError::Rejected(rejected) => format!("ACL users cannot be loaded: {rejected}"),
+            _ => "ACL users cannot be loaded until all members of the cluster have been upgraded: start this node without them first"
+                .to_owned(),
         })?;
         if let Some(Action::ChangeUsers { users, .. }) = &startup.action {
+            if users
+                .get(RENAMED_ADMIN_USER)
+                .is_some_and(|user| user.as_ref().is_some_and(|user| !user.tokens.is_empty()))
+            {
+                tracing::info!(
+                    "this node's configuration has a user admin, so the user with the admin token is now {RENAMED_ADMIN_USER}"
+                );
+            }
             for (user, _) in
                 users.iter().filter(|(name, user)| user.is_none() && state.users().contains_key(*name))
             {
@@ -51,6 +63,13 @@ impl AccessConfig {
             tracing::warn!(
                 "requirepass has no effect, because ACL rules have given the default user other passwords: CONFIG SET requirepass \
                  replaces them"
+            );
+        }
+        if startup.action.is_none() && !startup.reserved.is_empty() {
+            tracing::warn!(
+                users = startup.reserved.join(" "),
+                "skipping the lines of these users, because users with tokens or of other tenants have their names: remove those \
+                 with `predis ctl users remove`, and run ACL LOAD"
             );
         }
         if startup.action.is_none() && !startup.skipped.is_empty() {

@@ -6,6 +6,7 @@ pub(crate) mod auth;
 mod config;
 mod console;
 mod denials;
+pub mod loaded_users;
 mod revalidation;
 
 pub use config::AccessConfig;

@@ -1,8 +1,8 @@
 //! ACL LOAD and ACL SAVE. Each uses the file of the node that receives it, and a load changes the users of the whole cluster.
 
 use super::{Request, config};
-use crate::error::Error;
-use predis_acl::UserList;
+use crate::{access::loaded_users, error::Error};
+use predis_acl::{LoadedUsers, UserList};
 use predis_io::TextFile;
 use predis_meta::ACL_VERSION;
 use predis_resp::Reply;
@@ -21,6 +21,7 @@ fn acl_file<'r>(request: &Request<'r>) -> Result<&'r TextFile, Error> {
 /// Executes ACL LOAD. An invalid file changes nothing.
 pub(super) async fn load(request: &Request<'_>) -> Result<Reply, Error> {
     let file = acl_file(request)?;
+    let _reading = request.server.file_lock.lock().await;
     let text = file
         .read()
         .await
@@ -43,6 +44,7 @@ pub(super) async fn load(request: &Request<'_>) -> Result<Reply, Error> {
         list.action_to_load(state, now_ms).map_err(|error| request.change_error(error))
     });
     proposal.await?;
+    remember(request, &list).await;
     if request.requirepass().is_some_and(|digest| list.replaces_password(&digest)) {
         config::clear_requirepass(request).await?;
     }
@@ -77,5 +79,14 @@ pub(super) async fn record_saved(request: &Request<'_>, list: &UserList) -> Resu
         }
         list.action_after_saving(state).map_err(|error| request.change_error(error))
     });
-    proposal.await.map(drop)
+    // The file has changed even if the cluster cannot be told.
+    let recorded = proposal.await;
+    remember(request, list).await;
+    recorded.map(drop)
+}
+
+/// Records on this node what its file has now, so that the next start applies only later edits.
+async fn remember(request: &Request<'_>, list: &UserList) {
+    let meta = &request.server.context.meta;
+    loaded_users::write(meta.disk(), &LoadedUsers::new(list, &meta.published().state)).await;
 }

@@ -76,6 +76,8 @@ impl Request<'_> {
             requirepass,
             now_ms,
         };
+        let stored = || self.server.context.meta.published().state.users().get(name).cloned();
+        let is_new = stored().is_none();
         // A cluster with members of the previous release needs several actions, and the rules must be applied only once.
         let target = Mutex::new(None);
         let next_action = |state: &ClusterState| {
@@ -90,6 +92,17 @@ impl Request<'_> {
         while self.propose(|state| next_action(state).map_err(|error| self.change_error(error))).await?
             && lock(&target).is_some()
         {}
+        if let Some(user) = stored().filter(|_| is_new)
+            && let added @ [_, ..] = &command.added_by_role(&user)[..]
+        {
+            tracing::warn!(
+                user = name,
+                role = %user.role,
+                commands = added.join(" "),
+                "ACL SETUSER has made a user with a role, whose password is also a token for the admin API. The role adds these \
+                 commands to the rules; to get the rules alone, add a rule for a single command, such as +ping"
+            );
+        }
         Ok(())
     }
 }
@@ -100,7 +113,7 @@ pub(super) async fn set(request: &Request<'_>) -> Result<Reply, Error> {
     if name.iter().any(|byte| *byte == 0 || byte.is_ascii_whitespace()) {
         return Err(Error::Message("Usernames can't contain spaces or null characters"));
     }
-    let name = &*quoted(name);
+    let name = &*String::from_utf8_lossy(name);
     let requirepass = request.requirepass().filter(|_| name == DEFAULT_USER);
     let removes_requirepass = requirepass.as_ref().is_some_and(|digest| {
         let state = request.server.context.meta.published().state;
@@ -126,7 +139,9 @@ pub(super) async fn delete(request: &Request<'_>) -> Result<Reply, Error> {
     let next_action = |state: &ClusterState| {
         let mut users = BTreeMap::new();
         for name in names {
-            users.extend(author.find(state, &quoted(name))?.map(|user| (user.name.clone(), None)));
+            users.extend(
+                author.find(state, &String::from_utf8_lossy(name))?.map(|user| (user.name.clone(), None)),
+            );
         }
         match users.first_key_value() {
             // A cluster with members of the previous release removes one user at a time.
