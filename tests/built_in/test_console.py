@@ -81,7 +81,8 @@ def test_acl_users_get_no_more_than_their_rules_allow(lab):
         "user boss on >b ~* &* +@all\n"
         "user reader on >r %R~* +@read +info\n"
         "user tuner on >t %R~* +@read +info +config|set\n"
-        "user app on >a ~app:* +@all\n"
+        "user app on >a ~app:* +@all -scan\n"
+        "user josé on >j ~app:* +@read +info\n"
         "user blind on >n ~* +@all -info\n"
         "user former off >f ~* &* +@all\n"
     )
@@ -98,6 +99,11 @@ def test_acl_users_get_no_more_than_their_rules_allow(lab):
     for path in [*ADMIN_ACTIONS, "/api/savings/prices", "/api/incidents/1/acknowledge"]:
         assert act(reader, path).status == 403, path
     assert log_in(api, "t", "tuner").json("/api/session")["can"] == {"administer": False, "operate": True, "view_values": True}
+
+    node.client.set("app:1", 1)
+    limited = log_in(api, "j", "josé")
+    assert [entry["key"]["text"] for entry in limited.json("/api/keys")["keys"]] == ["app:1"]
+    assert VALUE not in act(limited, "/api/keys/command").text
 
     boss = log_in(api, "b", "boss")
     assert boss.json("/api/session")["user"] == "boss"

@@ -130,6 +130,15 @@ def test_a_read_only_console_shows_neither_keys_nor_arguments(standalone, read_o
     assert browser.locator(".terminal").count() == 0
 
 
+@pytest.mark.parametrize("denied", ["", "-info -memory"])
+def test_a_user_who_may_read_only_some_keys_gets_those(lab, standalone, denied):
+    ops = Ops(lab, standalone).start()
+    standalone.client.mset({"shop:1": 1, "other": 2})
+    standalone.client.execute_command(f"ACL SETUSER default resetkeys ~shop:* {denied}")
+    assert [entry["key"]["text"] for entry in ops.api.json("/api/keys")["keys"]] == ["shop:1"]
+    assert ops.api.json("/api/keys/keyspace")["is_complete"] == (not denied)
+
+
 def test_requirepass_applies_to_the_console(lab, standalone, read_only, browser):
     ops = Ops(lab, standalone).start()
     standalone.client.set("key", "value")

@@ -70,7 +70,10 @@ pub(super) async fn keyspace(
         match outcome.and_then(|replies| Ok(replies[0].blob()?.to_text())) {
             Ok(info) => parse_keyspace(&info)
                 .for_each(|DatabaseView { db, keys }| *counts.entry(db).or_default() += keys),
-            Err(error) if error.is_about_credentials() => return Err(error.into()),
+            // A viewer who may not run INFO can still list keys.
+            Err(error) if error.is_about_credentials() && !matches!(error, Error::Denied(_)) => {
+                return Err(error.into());
+            }
             Err(_) => is_complete = false,
         }
     }
@@ -114,7 +117,7 @@ pub(super) struct KeysView {
 #[derive(Serialize)]
 struct KeyView {
     key: Text,
-    /// Absent for a key whose name is too long to be read as a whole.
+    /// Absent for a key whose name is too long to be read as a whole, and if the viewer may not ask for it.
     #[serde(flatten)]
     metadata: Option<Metadata>,
 }
@@ -191,7 +194,7 @@ pub(super) async fn exists(session: &mut Session, key: &[u8]) -> Result<bool, Er
     Ok(size.unsigned()?.is_some())
 }
 
-/// Adds each key's metadata. Keys that no longer exist, or do not have the type `kind`, are left out.
+/// Adds each key's metadata. Keys that no longer exist, that do not have the type `kind`, or that the viewer may not read are left out.
 async fn describe(session: &mut Session, keys: &[Blob], kind: Option<Kind>) -> Result<Vec<KeyView>, Error> {
     let (truncated, whole): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(|key| key.is_truncated());
     let mut commands = Vec::new();
@@ -203,10 +206,15 @@ async fn describe(session: &mut Session, keys: &[Blob], kind: Option<Kind>) -> R
 
     let mut views = Vec::with_capacity(keys.len());
     for (key, replies) in whole.into_iter().zip(replies.as_chunks().0) {
-        let metadata =
-            Metadata::parse(replies)?.filter(|metadata| kind.is_none_or(|kind| kind == metadata.kind));
-        if metadata.is_some() {
-            views.push(KeyView { key: key.into(), metadata });
+        match Metadata::parse(replies) {
+            Ok(Some(metadata)) if kind.is_none_or(|kind| kind == metadata.kind) => {
+                views.push(KeyView { key: key.into(), metadata: Some(metadata) });
+            }
+            Ok(_) => {}
+            Err(Error::Denied(line)) if line.ends_with("access a key") => {}
+            // The viewer may not run one of the commands.
+            Err(Error::Denied(_)) => views.push(KeyView { key: key.into(), metadata: None }),
+            Err(error) => return Err(error),
         }
     }
     views.extend(truncated.into_iter().map(|key| KeyView { key: key.into(), metadata: None }));

@@ -53,9 +53,7 @@ pub enum LoginFailure {
     #[error("the user name or the password is wrong, or the user is disabled")]
     WrongPassword,
     /// The user may not see all that the console shows.
-    #[error(
-        "the console shows statistics and key names, so user {0} needs the ACL rules +info, +get and %R~*"
-    )]
+    #[error("the console shows statistics and key names, so user {0} needs the ACL rules +info and +scan")]
     NoPermission(String),
     /// The server cannot verify anything at the moment.
     #[error("the server is not serving")]
