@@ -186,7 +186,7 @@ impl Lifecycle {
         let previous = self.status.latest.load_full();
         if previous.is_none() {
             self.status.set_phase("applying the configuration");
-            published = self.apply_startup_settings().await?;
+            published = self.apply_startup_settings(incarnation).await?;
         }
         self.access.update(&published);
         if self.config.exposed && !access::requires_auth(&published.state) {
@@ -227,18 +227,21 @@ impl Lifecycle {
 
     /// Commits the configured users, and those settings of standalone mode that are part of the cluster metadata. Returns
     /// metadata that has them.
-    async fn apply_startup_settings(&self) -> Result<Published, String> {
+    async fn apply_startup_settings(&self, incarnation: Incarnation) -> Result<Published, String> {
         let standalone = self.status.standalone();
         standalone
             .map_or(Ok(()), |standalone| standalone.check_startup_settings(&self.meta.published().state))?;
         let requirepass =
             standalone.and_then(|standalone| Some(standalone.settings().password.as_ref()?.digest()));
+        let is_bootstrapping = self.identity.founded.is_some() && incarnation == Incarnation(1);
         let access = &self.config.access;
         let last_loaded = loaded_users::read(self.meta.disk());
         loop {
             let published = self.meta.published();
             let state = &published.state;
-            let action = match standalone.and_then(|standalone| standalone.next_startup_action(state)) {
+            let action = match standalone
+                .and_then(|standalone| standalone.next_startup_action(state, is_bootstrapping))
+            {
                 None => access.next_startup_action(
                     state,
                     last_loaded.as_ref(),
@@ -248,6 +251,7 @@ impl Lifecycle {
                 action => action,
             };
             let Some(action) = action else {
+                standalone.inspect(|standalone| standalone.warn_if_replicaof_is_ignored(state));
                 if let Some(loaded) = loaded_after_start(state, access.users.as_ref(), last_loaded.as_ref()) {
                     loaded_users::write(self.meta.disk(), &loaded).await;
                 }

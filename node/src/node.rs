@@ -85,7 +85,7 @@ impl Node {
     /// Lets clients access keys, if the node was started in standalone mode and told to reply LOADING until this call.
     pub fn finish_loading(&self) {
         if let Some(standalone) = self.standalone() {
-            standalone.saving.set_importing(false);
+            standalone.saving.set_importing(saving::Import::AtStart, false);
         }
     }
 

@@ -1,8 +1,9 @@
 """Standalone nodes answer the queries of Sentinel clients. `compat/test_sentinel_clients.py` has the client libraries."""
 
 import pytest
+from redis.driver_info import DriverInfo
 
-from harness import wait_until
+from harness import assert_stays, wait_until
 
 from .raw import Connection, ask, pairs
 
@@ -119,3 +120,40 @@ def test_an_announced_address_reaches_the_other_nodes(lab):
 
 def test_a_sharded_cluster_explains_that_it_has_no_single_primary(lab):
     assert "no single primary" in ask(lab.node("server").start().port, "SENTINEL MASTERS")
+
+
+def masters(cluster, **options):
+    return [node.port for node in cluster if node.connect(**options).info("replication")["role"] == "master"]
+
+
+@pytest.mark.quick
+def test_a_library_that_needs_one_master_finds_the_primary_and_others_write_anywhere(lab):
+    cluster = lab.cluster(mode="standalone")
+    glide = {"driver_info": DriverInfo(name="GlidePy")}
+    assert (masters(cluster, **glide), len(masters(cluster))) == ([cluster[0].port], 3)
+    assert cluster[1].connect(**glide).set("a", 1)
+    for role, count in [("master", 3), ("replica", 1)]:
+        for node in cluster:
+            node.client.config_set("replica-role", role)
+        assert len(masters(cluster, **glide)) == len(masters(cluster)) == count
+
+
+@pytest.mark.quick
+def test_failover_moves_the_primary_for_good_and_loses_no_write(lab, standalone):
+    with Connection(standalone.port) as call:
+        assert call("SENTINEL FAILOVER mymaster").startswith("NOGOODSLAVE")
+    cluster = with_sentinel_ports(lab)
+    reader = cluster[0].create_user("reader", "--role", "read_write")
+    with Connection(cluster[0].port, reader["username"], reader["password"]) as call:
+        assert call("SENTINEL FAILOVER mymaster").startswith("NOPERM")
+    for port in (cluster[2].sentinel_port, cluster[2].port):
+        before, count = primary_port(cluster[2]), int(cluster[2].client.get("count") or 0)
+        with Connection(port) as call:
+            assert call("SENTINEL FAILOVER mymaster") == "OK"
+        while primary_port(cluster[2]) == before:
+            count += 1
+            assert cluster[2].client.incr("count") == count
+        after = primary_port(cluster[2])
+        assert_stays(lambda after=after: primary_port(cluster[2]) == after, "the new primary stays", 1.5)
+        assert cluster[0].client.incr("count") == count + 1
+        cluster.settle()

@@ -146,6 +146,8 @@ class Node(Process):
         super().__init__(lab, name or f"n{len(lab.nodes) + 1}", flags, binary)
         self.mode = mode
         self.directory = directory or lab.directory / self.name
+        # The redis.conf of a standalone node.
+        self.conf = None
         # `port` is for plain clients: the client port in standalone mode, and the proxy endpoint otherwise.
         self.port, self.cluster_port, self.grpc_port, self.metrics_port = (lab.port() for _ in range(4))
         self.client = self.connect()
@@ -161,7 +163,7 @@ class Node(Process):
 
     def command(self):
         if self.mode == "standalone":
-            own = ["--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
+            own = [*filter(None, [self.conf]), "--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
         else:
             own = ["--data-dir", self.directory, "--proxy-listen", address(self.port), "--listen"]
         common = ["--name", self.name, "--grpc", address(self.grpc_port), "--metrics", address(self.metrics_port)]

@@ -27,14 +27,14 @@ def check_rdb(flavor, path):
 class Server:
     """A running Redis or Valkey. `login` has options for its clients, such as a password."""
 
-    def __init__(self, lab, flavor, *flags, directory=None, port=None, **login):
+    def __init__(self, lab, flavor, *flags, conf=None, directory=None, port=None, **login):
         self.port = port or lab.port()
         self.directory = directory or lab.directory / f"{flavor}-{self.port}"
         self.directory.mkdir(exist_ok=True)
         self.url = f"redis://127.0.0.1:{self.port}"
         self.login = login
         own = ["--bind", "127.0.0.1", "--port", self.port, "--dir", self.directory, "--repl-diskless-sync-delay", 0]
-        self.process = lab.spawn(f"{flavor}-{self.port}", tool(flavor, "server"), *own, *flags)
+        self.process = lab.spawn(f"{flavor}-{self.port}", tool(flavor, "server"), *filter(None, [conf]), *own, *flags)
         self.client = self.connect()
         wait_until(lambda: self.process.poll() is not None or self.client.dbsize() >= 0, f"{flavor} has started")
         assert self.process.poll() is None, f"{flavor} has exited"

@@ -133,6 +133,11 @@ impl Import {
         Ok(Some(Import { rdb, source }))
     }
 
+    /// Returns true if the keys were saved by a server that had been cut over from a Redis.
+    pub(super) async fn restores_cutover(&self) -> bool {
+        matches!(self.source, Source::RdbFile) && rdb::is_from_after_cutover(&self.rdb).await
+    }
+
     /// Loads the keys into a node that is ready.
     pub(super) async fn run(self, status: &Status, settings: &Settings) -> Result<()> {
         let Import { rdb, source } = self;

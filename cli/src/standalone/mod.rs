@@ -12,6 +12,7 @@ mod import;
 pub(crate) mod invocation;
 mod join;
 mod ports;
+mod probe;
 mod process;
 mod redis_files;
 mod services;
@@ -198,17 +199,26 @@ async fn boot(settings: &mut Settings, process: &mut Process) -> Result<Result<B
     let (io, storage) = directories::open(settings).await?;
     let console_port = ConsolePort::open(settings)?;
     process.write_pidfile(&settings.conf);
-    if let Some(primary) = &settings.server.replicaof {
-        let checked =
-            redis_primary::ensure_is_redis(&*io.connector, &settings.server.settings, primary).await;
-        checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))?;
-    }
     let mut config = node_config(settings, &io, storage).await?;
     let import = Import::prepare(settings, &io).await.map_err(Failure::failed)?;
     settings.server.is_loading = import.is_some();
+    if let Some(import) = &import {
+        settings.server.restores_cutover = import.restores_cutover().await;
+    }
+    check_replicaof(settings, &io).await?;
     config.access = settings.access.clone();
     config.standalone = Some(settings.server.clone());
     Ok(predis_node::boot(config, io).await.map(|node| Booted { node, import, storage, console_port }))
+}
+
+/// Fails if the `replicaof` line of a new server names a Predis. Other nodes may ignore the line, and after a move a Predis may well
+/// have that address.
+async fn check_replicaof(settings: &Settings, io: &Io) -> Result<(), Failure> {
+    let (file, own) = (&settings.node.file, &settings.server);
+    let applies = file.join.is_none() && !server::has_identity(&file.data_dir) && !own.restores_cutover;
+    let Some(primary) = own.replicaof.as_ref().filter(|_| applies) else { return Ok(()) };
+    let checked = redis_primary::ensure_is_redis(&*io.connector, &own.settings, primary).await;
+    checked.map_err(|reason| Failure::usage(anyhow!("replicaof: {reason}")))
 }
 
 /// Resolves when a signal has arrived and the keys are safe. As in Redis, a node that cannot save them keeps serving.

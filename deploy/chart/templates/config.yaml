@@ -61,6 +61,8 @@ data:
 {{- $standalone := .Values.standalone -}}
 dir /data
 include /password/requirepass.conf
+# The Service leads to any node, so each must pass for a master.
+replica-role master
 {{- if $standalone.tls }}
 port 0
 tls-port 6379

@@ -18,6 +18,7 @@ use predis_engine::{
     BackupChunk, Caller, KeyspaceCommand, KeyspaceReply, PartitionReader, ReadError, Rejection,
 };
 use predis_meta::{Action, ClusterState, Outcome};
+use predis_persistence::following;
 use predis_policy::PolicyKind;
 use predis_proto::admin::{
     BackupKey, BackupPart, BeginBackupReply, BeginBackupRequest, CapacityReply, CapacityRequest,
@@ -495,6 +496,9 @@ impl PartitionStream {
         // The caller may have lost its permission since the stream began.
         if let Err(status) = self.permit.revalidate(&self.backup.admin.shared.access) {
             return Some(Err(status));
+        }
+        if following::is_snapshot_partial(&self.backup.admin.shared.meta.published().state) {
+            return Some(Err(Status::unavailable("the keys are being replaced by the snapshot of a Redis")));
         }
         Some(chunk.map(part).map_err(|error| self.backup.read_error(self.partition, error)))
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`saving`] | writes snapshots and the keys of a stopping node, and loads them |
 //! | [`append_log`] | writes, syncs, compacts and loads the append-only log |
+//! | [`following`] | records which Redis a standalone server follows, the cutover, and unfinished loads |
 //! | [`ReplicaReports`] | asks all members which replicas they still have in memory or on disk |
 //!
 //! Both kinds of files are accessed through [`predis_io::Directory`].
@@ -12,6 +13,7 @@
 //! replica is data that was kept from the previous incarnation or loaded from disk, and that its partition does not use yet.
 
 pub mod append_log;
+pub mod following;
 mod replica_reports;
 pub mod saving;
 

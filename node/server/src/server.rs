@@ -73,8 +73,6 @@ pub struct Server {
     pub client_limits: Arc<ClientLimits>,
     pub(crate) proxy: Proxy,
     pub(crate) redis_replicas: RedisReplicas,
-    /// Whether the keys are being replaced by the snapshot of the Redis that this node follows.
-    pub(crate) is_resyncing: AtomicBool,
     pub(crate) stats: Arc<Stats>,
     pub(crate) scripts: Scripts,
     pub(crate) pauses: Pauses,
@@ -120,7 +118,6 @@ impl Server {
             clients: Arc::new(Clients::new(handover.last_client_id.clone())),
             client_limits: counters.client_limits,
             redis_replicas: RedisReplicas::default(),
-            is_resyncing: AtomicBool::new(false),
             stats: counters.stats,
             scripts: Scripts::default(),
             pauses: Pauses::default(),
@@ -160,12 +157,10 @@ impl Server {
         })
     }
 
-    /// Makes the user's port reply LOADING, also on open connections, and keeps the keys from being saved, or ends both.
-    pub fn set_resyncing(&self, is_resyncing: bool) {
-        if let Some(standalone) = &self.context.standalone {
-            standalone.saving.set_importing(is_resyncing);
-            self.is_resyncing.store(is_resyncing, Relaxed);
-        }
+    /// Returns true while the keys are a part of a Redis's snapshot. All RESP ports then reply LOADING, also on open connections.
+    #[inline]
+    pub(crate) fn is_resyncing(&self) -> bool {
+        self.context.standalone.as_ref().is_some_and(|standalone| standalone.saving.is_resyncing())
     }
 
     /// Returns the counts of commands, errors and connections since the process started.

@@ -24,8 +24,8 @@ pub use grammar::{Type, parse_memory_size};
 pub use registry::*;
 pub use setting::{Access, Change, Conf, Harmless, Scope, Setting};
 pub use standalone::{
-    BindAddress, LogLevel, Password, RdbDialect, RedisPrimary, SaveRule, TlsAuthClients, TlsProtocols,
-    TlsSettings,
+    BindAddress, LogLevel, Password, RdbDialect, RedisPrimary, ReplicaRole, SaveRule, TlsAuthClients,
+    TlsProtocols, TlsSettings,
 };
 
 /// Returns the parameters that CONFIG has in every mode, once for each of their names.

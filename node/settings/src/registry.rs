@@ -11,7 +11,7 @@ use crate::setting::{
     Conf, Harmless, Setting, cluster, ignored, node, rejected, sockets, tenant, tuning, warning,
 };
 use crate::standalone::{
-    BindAddress, LogLevel, Password, RdbDialect, SaveRule, TlsAuthClients, TlsProtocols, Value,
+    BindAddress, LogLevel, Password, RdbDialect, ReplicaRole, SaveRule, TlsAuthClients, TlsProtocols, Value,
 };
 use bytes::Bytes;
 use predis_meta::limits::MAX_WEIGHT;
@@ -367,6 +367,10 @@ crate::declare::settings! {
         .other_names(&["slave-announce-port"])
         .default("0")
         .standalone(Writable);
+    /// What a replica calls itself in ROLE and INFO. With `auto`, it is a replica only to clients that are known to look for the one
+    /// primary, and a master to the others. It accepts writes in any case.
+    REPLICA_ROLE, Settings.replica_role: ReplicaRole =
+        node(Choice(ReplicaRole::NAMES)).named("replica-role").default("auto").standalone(Writable);
 
     // Redis's files and replication.
 
@@ -376,6 +380,9 @@ crate::declare::settings! {
         node(Choice(RdbDialect::NAMES)).named("rdb-dialect").default("auto").standalone(Writable);
     /// The Redis that the server follows. The command REPLICAOF changes it.
     REPLICAOF = cluster(Text).named("replicaof").other_names(&["slaveof"]).config(ReadOnly).conf(Conf::Process);
+    /// Whether the Sentinels of that Redis offer this node to their clients as a replica.
+    REPLICA_ANNOUNCED, Settings.is_announced: bool =
+        node(Switch).named("replica-announced").default("yes").standalone(Writable);
     /// The password for that Redis.
     MASTERAUTH, Settings.primary_password: Option<Password> =
         node(Secret).named("masterauth").other_names(&["primaryauth"]).standalone(Writable);

@@ -34,6 +34,21 @@ impl<T: Integer> Value for T {
     }
 }
 
+/// Implements [`Value`] for an enum whose variants are listed in the order of its row's keywords.
+macro_rules! keyword_value {
+    ($name:ident: $($variant:ident),+) => {
+        impl Value for $name {
+            fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
+                Ok([$(Self::$variant),+][kind.parse(text)? as usize])
+            }
+
+            fn to_text(&self, kind: Type) -> Bytes {
+                kind.format(*self as i64).into()
+            }
+        }
+    };
+}
+
 impl Value for bool {
     fn from_text(kind: Type, text: &[u8]) -> Result<bool, String> {
         Ok(kind.parse(text)? != 0)
@@ -139,16 +154,25 @@ impl RdbDialect {
     pub(crate) const NAMES: &[&str] = &["auto", "redis", "valkey"];
 }
 
-impl Value for RdbDialect {
-    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
-        let variants = [Self::Auto, Self::Redis, Self::Valkey];
-        Ok(variants[kind.parse(text)? as usize])
-    }
+keyword_value!(RdbDialect: Auto, Redis, Valkey);
 
-    fn to_text(&self, kind: Type) -> Bytes {
-        kind.format(*self as i64).into()
-    }
+/// The values of `replica-role`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaRole {
+    /// It depends on the client.
+    Auto,
+    /// Every node says that it is a master.
+    Master,
+    /// Only the primary does.
+    Replica,
 }
+
+impl ReplicaRole {
+    /// The keywords, in the order of the variants.
+    pub(crate) const NAMES: &[&str] = &["auto", "master", "replica"];
+}
+
+keyword_value!(ReplicaRole: Auto, Master, Replica);
 
 /// One address of `bind`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -297,16 +321,7 @@ impl TlsAuthClients {
     pub(crate) const NAMES: &[&str] = &["no", "yes", "optional"];
 }
 
-impl Value for TlsAuthClients {
-    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
-        let variants = [Self::No, Self::Yes, Self::Optional];
-        Ok(variants[kind.parse(text)? as usize])
-    }
-
-    fn to_text(&self, kind: Type) -> Bytes {
-        kind.format(*self as i64).into()
-    }
-}
+keyword_value!(TlsAuthClients: No, Yes, Optional);
 
 /// Redis's levels of logging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -328,16 +343,7 @@ impl LogLevel {
     pub(crate) const NAMES: &[&str] = &["debug", "verbose", "notice", "warning", "nothing"];
 }
 
-impl Value for LogLevel {
-    fn from_text(kind: Type, text: &[u8]) -> Result<Self, String> {
-        let variants = [Self::Debug, Self::Verbose, Self::Notice, Self::Warning, Self::Nothing];
-        Ok(variants[kind.parse(text)? as usize])
-    }
-
-    fn to_text(&self, kind: Type) -> Bytes {
-        kind.format(*self as i64).into()
-    }
-}
+keyword_value!(LogLevel: Debug, Verbose, Notice, Warning, Nothing);
 
 /// One rule of `save`: a snapshot is due if both of its thresholds are reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -457,7 +463,8 @@ mod tests {
             "bind=* -::*,built-in-trainer=yes,console-bind=127.0.0.1,console-hosts=,console-port=0,\
              databases=16,loglevel=notice,masterauth=,masteruser=,min-replicas-max-lag=10,\
              min-replicas-to-write=0,port=6379,protected-mode=yes,rdb-dialect=auto,replica-announce-ip=,\
-             replica-announce-port=0,requirepass=,save=3600 1 300 100 60 10000,sentinel-master-name=mymaster,\
+             replica-announce-port=0,replica-announced=yes,replica-role=auto,requirepass=,\
+             save=3600 1 300 100 60 10000,sentinel-master-name=mymaster,\
              sentinel-port=0,sentinel-requirepass=,stop-writes-on-bgsave-error=yes,tcp-keepalive=300,\
              tls-auth-clients=yes,tls-ca-cert-file=,tls-cert-file=,tls-client-cert-file=,tls-client-key-file=,\
              tls-key-file=,tls-port=0,tls-protocols=,tls-replication=no"

@@ -5,12 +5,14 @@
 //!                  '-> partial ------------------------------------^
 //! ```
 //! The keys are replaced only by a snapshot that is known to be valid. A command that fails means that the keys differ from the
-//! Redis's, so it leads to a full sync.
+//! Redis's, so it leads to a full sync. `snapshot_load.rs` keeps every node from serving a part of a snapshot.
 
+use super::snapshot_load;
 use predis_cluster::NodeState;
 use predis_engine::{Caller, KeyspaceCommand, KeyspaceReply};
+use predis_persistence::following;
 use predis_persistence::saving::{
-    self,
+    self, Import,
     rdb::{self, RdbPath, Verified},
 };
 use predis_policy::PolicyKind;
@@ -23,7 +25,7 @@ use predis_server::{
         redis_primary::{self, LinkPhase, LinkStatus},
     },
 };
-use predis_shard::{ExpiredKeys, RdbContents};
+use predis_shard::RdbContents;
 use predis_types::{Epoch, PartitionId, TenantId, lock};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -46,8 +48,8 @@ const CHANGE_COMMANDS: usize = 256;
 /// The name of the downloaded snapshot in the data directory.
 const SNAPSHOT_FILE: &str = "temp-replicaof.rdb";
 
-/// The author of changes to function libraries in the audit log.
-const ACTOR: &str = "replicaof";
+/// The author of changes to the cluster metadata in the audit log.
+pub(super) const ACTOR: &str = "replicaof";
 
 /// Follows the configured Redis whenever this node is the primary. It never ends.
 pub(crate) async fn follow_redis(
@@ -56,26 +58,64 @@ pub(crate) async fn follow_redis(
     standalone: Arc<Standalone>,
 ) -> String {
     // The previous incarnation may have ended in the middle of a full sync.
-    if std::mem::take(&mut *lock(&standalone.link)).phase == LinkPhase::Syncing {
-        server.set_resyncing(false);
-    }
+    *lock(&standalone.link) = LinkStatus::default();
+    standalone.saving.set_importing(Import::Resync, false);
+    let mut previous: Option<(Epoch, Stream)> = None;
     loop {
         let Some(task) = Task::wanted(&node) else {
-            wait_until(&node, || Task::wanted(&node).is_some()).await;
+            previous = None;
+            wait_until(&node, || Task::wanted(&node).is_some() || abandoned_load(&node).is_some()).await;
+            if let Some(primary) = abandoned_load(&node) {
+                wait_until_started(&node, &standalone).await;
+                tracing::error!("deleting all keys, because they are only a part of a Redis's snapshot");
+                if snapshot_load::replace_keys(&node, &server, &standalone, primary, None).await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+            }
             continue;
         };
-        // The node's own files are loaded first.
-        while standalone.saving.is_importing() || !node.lease.is_valid() {
-            sleep(START_POLL).await;
-        }
+        wait_until_started(&node, &standalone).await;
         tracing::info!(
             primary = task.primary.addr(),
             "following a Redis: clients cannot write until REPLICAOF NO ONE"
         );
-        Follower { node: &node, server: &server, standalone: &standalone, task, stream: None }.run().await;
+        if following::is_snapshot_partial(&node.meta.published().state) {
+            tracing::warn!(
+                "the load of a snapshot was cut off: clients get LOADING until the next full sync. REPLICAOF NO ONE would leave \
+                 the server empty, so copy dump.rdb first"
+            );
+        }
+        // After a failover of Redis, its new primary can continue the old one's stream.
+        let epoch = task.epoch;
+        let stream = previous.take().and_then(|(before, stream)| (before == epoch).then_some(stream));
+        let follower = Follower { node: &node, server: &server, standalone: &standalone, task, stream };
+        previous = follower.run().await.map(|stream| (epoch, stream));
         *lock(&standalone.link) = LinkStatus::default();
         tracing::info!("stopped following the Redis");
     }
+}
+
+/// Waits until the node has loaded its own files, and may write.
+async fn wait_until_started(node: &NodeState, standalone: &Standalone) {
+    while standalone.saving.is_importing_at_start() || !node.lease.is_valid() {
+        sleep(START_POLL).await;
+    }
+}
+
+/// Returns the default tenant's partition and its epoch, if this node is its primary.
+fn own_partition(node: &NodeState) -> Option<(PartitionId, Epoch)> {
+    let partition = rdb::default_partition(&node.storage)?;
+    let state = node.meta.published().state;
+    let placement =
+        state.partition(partition).filter(|placement| placement.primary == Some(node.identity))?;
+    Some((partition, placement.epoch))
+}
+
+/// Returns this primary's partition and epoch if it has a part of a snapshot, and no full sync will replace it.
+fn abandoned_load(node: &NodeState) -> Option<(PartitionId, Epoch)> {
+    let state = node.meta.published().state;
+    own_partition(node)
+        .filter(|_| following::is_snapshot_partial(&state) && following::followed(&state).is_none())
 }
 
 /// Waits until a condition on the cluster metadata holds.
@@ -96,13 +136,10 @@ struct Task {
 
 impl Task {
     fn wanted(node: &NodeState) -> Option<Task> {
-        let state = node.meta.published().state;
-        let primary = redis_primary::configured(&state)?;
-        let partition = rdb::default_partition(&node.storage)?;
-        let placement =
-            state.partition(partition).filter(|placement| placement.primary == Some(node.identity))?;
+        let primary = following::followed(&node.meta.published().state)?;
+        let (partition, epoch) = own_partition(node)?;
         let is_applied = node.engine.partitions.tuning.follows_redis(TenantId::default());
-        is_applied.then_some(Task { primary, partition, epoch: placement.epoch })
+        is_applied.then_some(Task { primary, partition, epoch })
     }
 }
 
@@ -145,8 +182,8 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    /// Reconnects until the task is no longer wanted.
-    async fn run(mut self) {
+    /// Reconnects until the task is no longer wanted, and returns what a partial sync could continue from.
+    async fn run(mut self) -> Option<Stream> {
         let mut data_delay = RETRY_DELAY;
         loop {
             let connected_us = self.node.clock.mono_us();
@@ -155,7 +192,7 @@ impl Follower<'_> {
                 data_delay = RETRY_DELAY;
             }
             let (reason, delay) = match failure {
-                Failure::Cancelled => return,
+                Failure::Cancelled => return self.stream,
                 Failure::Link(reason) => (reason, RETRY_DELAY),
                 Failure::Data(reason) => {
                     self.stream = None;
@@ -173,7 +210,7 @@ impl Follower<'_> {
                 }
             });
             if self.unless_cancelled(sleep(delay)).await.is_err() {
-                return;
+                return self.stream;
             }
         }
     }
@@ -230,10 +267,16 @@ impl Follower<'_> {
         if link.is_predis().await? {
             return Err(Failure::Link(redis_primary::use_join_instead(&self.task.primary)));
         }
-        let port = if settings.tls_replication && settings.tls_port != 0 {
-            settings.tls_port
-        } else {
-            settings.port
+        // Sentinel monitors a replica at the address that its primary lists.
+        if let Some(host) = &settings.announced_host {
+            link.announce_host(host).await?;
+        }
+        let port = match settings.announced_port {
+            0 if settings.tls_port != 0 && (settings.tls_replication || settings.port == 0) => {
+                settings.tls_port
+            }
+            0 => settings.port,
+            announced => announced,
         };
         let resync = link.psync(self.stream.as_ref().map(|stream| &stream.position), port).await?;
         Ok((link, resync))
@@ -256,16 +299,10 @@ impl Follower<'_> {
         verified.and_then(|verified| self.ensure_loadable(&verified)).map_err(unusable)?;
 
         self.stream = None;
-        rdb::begin_import(&self.node.storage).await.map_err(unusable)?;
-        self.server.set_resyncing(true);
-        let loaded = self.server.import_rdb(Some(file), ExpiredKeys::Keep).await;
-        if loaded.is_err() {
-            // As in Redis, no part of a snapshot is served. This fails only if the node has stopped being the primary.
-            let _ = self.server.import_rdb(None, ExpiredKeys::Keep).await;
-        }
-        let ended = rdb::end_import(&self.node.storage).await;
-        self.server.set_resyncing(false);
-        let RdbContents { keys, libraries, selected, .. } = ended.and(loaded).map_err(unusable)?;
+        let primary = (self.task.partition, self.task.epoch);
+        let loaded =
+            snapshot_load::replace_keys(self.node, self.server, self.standalone, primary, Some(file)).await;
+        let RdbContents { keys, libraries, selected, .. } = loaded.map_err(unusable)?;
         tracing::info!(keys, "loaded the Redis's snapshot");
         if !self.standalone.settings().save.is_empty() {
             saving::schedule(&self.node.storage);

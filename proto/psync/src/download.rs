@@ -27,6 +27,14 @@ pub enum Resync {
 }
 
 impl Link {
+    /// Tells the server under which host it should list this replica, in place of the connection's address.
+    ///
+    /// # Errors
+    /// As [`Link::reply`].
+    pub async fn announce_host(&mut self, host: &str) -> Result<(), Error> {
+        self.ask(&["REPLCONF", "ip-address", host]).await.map(drop)
+    }
+
     /// Sends PSYNC, and asks to continue from `known` if that is given. The server lists the replica with `listening_port`.
     ///
     /// # Errors

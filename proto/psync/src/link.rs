@@ -116,12 +116,15 @@ impl Link {
         self.reply().await
     }
 
-    /// Returns true if the server is a Predis. One that does not allow INFO is taken to be a Redis.
+    /// Returns true if the server is a Predis.
     ///
     /// # Errors
     /// As [`Link::reply`].
     pub async fn is_predis(&mut self) -> Result<bool, Error> {
-        let Reply::Bulk(info) = self.ask(&["INFO", "server"]).await? else { return Ok(false) };
+        let Reply::Bulk(info) = self.ask(&["INFO", "server"]).await? else {
+            // A user for replicas may not run INFO.
+            return Ok(matches!(self.ask(&["REPLCONF", "GET", "predis-admin-addr"]).await?, Reply::Array(_)));
+        };
         Ok(String::from_utf8_lossy(&info).lines().any(|line| line == "server_name:predis"))
     }
 }

@@ -418,6 +418,7 @@ commands! {
     Xnack = "xnack",
     Sentinel = "sentinel",
     SentinelCkquorum = "sentinel|ckquorum",
+    SentinelFailover = "sentinel|failover",
     SentinelGetMasterAddrByName = "sentinel|get-master-addr-by-name",
     SentinelGetPrimaryAddrByName = "sentinel|get-primary-addr-by-name",
     SentinelMaster = "sentinel|master",

@@ -111,11 +111,10 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         | ClusterNodes | SlowlogGet | SlowlogLen | LatencyDoctor | LatencyHistogram | LatencyHistory
         | LatencyLatest | SentinelMyid | SentinelSentinels => Travel::SameNode,
 
-        AclSetuser | AclDeluser | AclLoad | Debug | Pfselftest | ScriptExists | ScriptFlush | ScriptKill
-        | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill | FunctionLoad | FunctionRestore
-        | FunctionStats | FtCreate | FtAlter | FtDropindex | FtInfo | FtSearch | PartitionSearch => {
-            Travel::Dedicated
-        }
+        AclSetuser | AclDeluser | AclLoad | SentinelFailover | Debug | Pfselftest | ScriptExists
+        | ScriptFlush | ScriptKill | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill
+        | FunctionLoad | FunctionRestore | FunctionStats | FtCreate | FtAlter | FtDropindex | FtInfo
+        | FtSearch | PartitionSearch => Travel::Dedicated,
 
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => Travel::AllKeys,
 

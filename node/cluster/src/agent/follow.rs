@@ -6,12 +6,11 @@ use predis_engine::Assignment;
 use predis_leader::regions;
 use predis_meta::{Ack, ClusterState, PartitionState, TenantObjective};
 use predis_model::comparison::Objective;
-use predis_persistence::append_log;
+use predis_persistence::{append_log, following, saving::Import};
 use predis_policy::PolicyKind;
 use predis_raft::Published;
 use predis_replica::{Members, Ownership};
 use predis_server::cluster::topology;
-use predis_server::standalone::redis_primary;
 use predis_settings::{COPY_RATE, MAX_STALENESS, MIN_IN_SYNC};
 use predis_types::{PartitionId, Replica, parse_size};
 use std::{collections::BTreeSet, sync::Arc};
@@ -108,7 +107,10 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
     node.engine.memory.set_move_eviction(eviction);
     node.engine.executor.set_max_staleness_us(max_staleness_us(&published.state));
     node.engine.executor.set_metadata_version(published.state.metadata_version());
-    node.engine.partitions.set_follows_redis(redis_primary::configured(&published.state).is_some());
+    node.engine.partitions.set_follows_redis(following::followed(&published.state).is_some());
+    if let Some(standalone) = &node.standalone {
+        standalone.saving.set_importing(Import::Recorded, following::is_snapshot_partial(&published.state));
+    }
     let full_sync_rate = parse_size(COPY_RATE.value(&published.state)).ok();
     node.engine.replication.set_full_sync_rate(full_sync_rate);
     // Partitions are updated before the topology, so that a request that sees the new topology finds its shard.

@@ -370,6 +370,12 @@ impl Replication {
         Some(ChangePosition { epoch: stream.epoch(), sequence: stream.last() })
     }
 
+    /// Returns whether every in-sync replica has a partition's changes up to `sequence`, or `None` if this node is no longer the
+    /// primary in `epoch`.
+    pub fn is_committed(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<bool> {
+        Some(self.partitions.get(id)?.lock().primary_in_epoch(epoch)?.stream.committed() >= sequence)
+    }
+
     /// Counts the replicas that have acknowledged all changes of a partition up to `sequence`. Returns `None` if this node
     /// is no longer the primary in `epoch`, the epoch in which that change was made.
     pub fn ack_count(&self, id: PartitionId, epoch: Epoch, sequence: Sequence) -> Option<AckCount> {

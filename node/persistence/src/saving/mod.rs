@@ -25,7 +25,7 @@ pub use flush::persist_flushes;
 pub use load::begin_loading;
 pub use report::report;
 pub use rules::{ensure_allowed, period_s, saves_at_stop, update_write_gate};
-pub use standalone::{ShutdownMode, StandaloneSaving};
+pub use standalone::{Import, ShutdownMode, StandaloneSaving};
 pub use status::{SnapshotStatus, SnapshotTimes, status};
 pub use stop::{at_stop, prepare_stop};
 pub use write::{SnapshotError, snapshot};

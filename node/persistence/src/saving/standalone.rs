@@ -5,7 +5,7 @@ use predis_rdb::Dialect;
 use predis_settings::{RdbDialect, Settings};
 use predis_types::lock;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tokio::sync::watch;
 
 /// What a SHUTDOWN command says about saving.
@@ -19,12 +19,24 @@ pub enum ShutdownMode {
     NoSave,
 }
 
+/// A reason why the keys are incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Import {
+    /// This node loads Redis's files before it serves.
+    AtStart = 1,
+    /// This node loads the snapshot of the Redis that it follows.
+    Resync = 2,
+    /// The cluster metadata says that a primary has begun to load such a snapshot, and has not finished.
+    Recorded = 4,
+}
+
 /// How a standalone node saves its keys. All of its incarnations share it.
 pub struct StandaloneSaving {
     settings: watch::Receiver<Settings>,
     /// The dialect of the server that the keys came from.
     origin_dialect: Mutex<Dialect>,
-    is_importing: AtomicBool,
+    /// One bit for each [`Import`] that is in progress.
+    imports: AtomicU8,
     shutdown: watch::Sender<Option<ShutdownMode>>,
 }
 
@@ -34,7 +46,7 @@ impl StandaloneSaving {
         StandaloneSaving {
             settings,
             origin_dialect: Mutex::default(),
-            is_importing: is_importing.into(),
+            imports: AtomicU8::new(if is_importing { Import::AtStart as u8 } else { 0 }),
             shutdown: watch::Sender::new(None),
         }
     }
@@ -64,13 +76,28 @@ impl StandaloneSaving {
     }
 
     /// Begins or ends an import.
-    pub fn set_importing(&self, is_importing: bool) {
-        self.is_importing.store(is_importing, Relaxed);
+    pub fn set_importing(&self, import: Import, is_importing: bool) {
+        if is_importing {
+            self.imports.fetch_or(import as u8, Relaxed);
+        } else {
+            self.imports.fetch_and(!(import as u8), Relaxed);
+        }
     }
 
     /// Returns true while the keys are being replaced by those of an RDB file. They are then neither served nor saved.
     pub fn is_importing(&self) -> bool {
-        self.is_importing.load(Relaxed)
+        self.imports.load(Relaxed) != 0
+    }
+
+    /// Returns true if this node has yet to load Redis's files.
+    pub fn is_importing_at_start(&self) -> bool {
+        self.imports.load(Relaxed) & Import::AtStart as u8 != 0
+    }
+
+    /// Returns true if the keys are incomplete because of a full sync from a Redis, which may begin while clients are connected.
+    #[inline]
+    pub fn is_resyncing(&self) -> bool {
+        self.imports.load(Relaxed) & !(Import::AtStart as u8) != 0
     }
 
     /// Resolves when a client has sent SHUTDOWN. The program should then stop the node.

@@ -130,13 +130,11 @@ impl Server {
 
     /// Waits until the nodes in [`Scope::Serving`] have applied the cluster metadata up to `index`. This is best effort:
     /// each node waits for at most [`CATCH_UP_TIMEOUT`].
-    pub(crate) async fn wait_until_applied(&self, index: u64) {
-        self.query_serving_nodes(&bus_message(
-            TenantId::default(),
-            Topic::CatchUp,
-            &[index.to_string().into()],
-        ))
-        .await;
+    pub fn wait_until_applied(&self, index: u64) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let message = bus_message(TenantId::default(), Topic::CatchUp, &[index.to_string().into()]);
+            self.query_serving_nodes(&message).await;
+        })
     }
 }
 

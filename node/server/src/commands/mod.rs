@@ -25,7 +25,8 @@ pub(super) mod parameters;
 mod partition;
 mod propose;
 pub(super) mod pubsub;
-mod replication;
+pub(super) mod replicaof;
+pub(super) mod replication;
 mod scan;
 mod script;
 pub(super) mod search;
@@ -164,6 +165,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         }
         ConfigRewrite => config_rewrite::run(request).await,
         SentinelCkquorum
+        | SentinelFailover
         | SentinelGetMasterAddrByName
         | SentinelGetPrimaryAddrByName
         | SentinelMaster
@@ -175,7 +177,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | SentinelSentinels
         | SentinelSlaves => sentinel::run(request).await,
         Role => Ok(replication::role(request).await),
-        Replicaof | Slaveof => replication::replicaof(request).await,
+        Replicaof | Slaveof => replicaof::run(request).await,
         FtCreate | FtAlter | FtDropindex | FtInfo | FtList | FtSearch | PartitionSearch => {
             search::run(request).boxed().await
         }

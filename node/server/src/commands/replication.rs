@@ -1,11 +1,13 @@
-//! REPLICAOF and ROLE, and the fields of INFO that concern Redis's replication.
+//! ROLE, and the fields of INFO that concern Redis's replication.
 
-use super::{Request, info::primary_info};
+use super::{Request, info::primary_info, is_keyword, parameters};
 use crate::error::Error;
-use crate::standalone::redis_primary::{self, LinkPhase, LinkStatus};
+use crate::standalone::redis_primary::{LinkPhase, LinkStatus};
 use crate::standalone::redis_replicas::ReplicaSummary;
+use bytes::Bytes;
+use predis_persistence::following;
 use predis_resp::Reply;
-use predis_settings::RedisPrimary;
+use predis_settings::{ADMIN_ADDR, RedisPrimary};
 use predis_types::lock;
 
 /// The INFO fields that describe the link. A node that is not the primary takes them from the primary's INFO.
@@ -19,35 +21,11 @@ const LINK_FIELDS: [&str; 7] = [
     "master_link_error",
 ];
 
-/// Executes `REPLICAOF host port` and `REPLICAOF NO ONE`.
-pub(super) async fn replicaof(request: &Request<'_>) -> Result<Reply, Error> {
-    let context = &request.server.context;
-    let standalone = context.standalone.as_ref().ok_or(Error::Message(
-        "REPLICAOF not allowed in cluster mode. To copy a running Redis, use `predis ctl import`",
-    ))?;
-    request.require_cluster_scope()?;
-    let [host, port] = [1, 2].map(|index| String::from_utf8_lossy(&request.args[index]));
-    let primary = RedisPrimary::parse(&host, &port).map_err(Error::Message)?;
-    if let Some(primary) = &primary {
-        let settings = standalone.settings().clone();
-        let checked = redis_primary::ensure_is_redis(&*context.external_connector, &settings, primary).await;
-        checked.map_err(|message| Error::Raw(format!("ERR {message}")))?;
-    }
-    let has_changed = request.propose(|state| {
-        if primary.is_some() {
-            redis_primary::ensure_supported(state).map_err(|reason| request.failure(&reason))?;
-        }
-        Ok(redis_primary::action_to_follow(state, primary.as_ref()))
-    });
-    let is_repeated = !has_changed.await? && primary.is_some();
-    Ok(if is_repeated { Reply::simple("OK Already connected to specified master") } else { Reply::ok() })
-}
-
 /// Returns the Redis that the client's tenant follows, if there is one.
 pub(super) fn followed_redis(request: &Request<'_>) -> Option<RedisPrimary> {
     let context = &request.server.context;
     let follows = context.engine.partitions.tuning.follows_redis(request.session.tenant());
-    follows.then(|| redis_primary::configured(&context.meta.published().state))?
+    follows.then(|| following::followed(&context.meta.published().state))?
 }
 
 /// Returns the Redis replicas of the client's tenant on this node, and the offset of its replication stream.
@@ -79,6 +57,20 @@ pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> 
         error.filter(|_| request.has_cluster_scope()).map(|error| error.replace(['\r', '\n'], " ")),
     ];
     LINK_FIELDS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// Returns true for `REPLCONF GET predis-admin-addr`. The user that Redis recommends for replicas may run no other query.
+pub(crate) fn asks_for_admin_address(args: &[Bytes]) -> bool {
+    matches!(args, [_, verb, name] if is_keyword(verb, "GET") && name == ADMIN_ADDR.name)
+}
+
+/// Replies to that command as CONFIG GET would.
+pub(crate) fn admin_address(request: &Request<'_>) -> Result<Reply, Error> {
+    request.require_cluster_scope()?;
+    Ok(Reply::Array(vec![
+        Reply::text(ADMIN_ADDR.name),
+        Reply::bulk(parameters::current_value(request, ADMIN_ADDR)),
+    ]))
 }
 
 /// Executes ROLE.

@@ -1,12 +1,15 @@
-//! SENTINEL: the queries by which Sentinel clients find the primary and the replicas of standalone mode.
+//! SENTINEL: the queries by which Sentinel clients find the primary and the replicas of standalone mode, and FAILOVER.
 
-use super::Request;
+use super::{Request, is_keyword};
 use crate::clients::session::ListenerKind;
 use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::error::Error;
 use crate::standalone::Standalone;
-use crate::standalone::sentinel::MemberAddresses;
+use crate::standalone::sentinel::{MemberAddresses, Primary};
 use bytes::Bytes;
+use predis_leader::switchover::{self, Refusal};
+use predis_meta::SWITCHOVER_REQUEST_VERSION;
+use predis_persistence::following;
 use predis_proto::replica::Topic;
 use predis_resp::{CommandId, Reply};
 use predis_router::{Endpoint, Topology};
@@ -23,7 +26,7 @@ pub(super) struct View {
     this_node: NodeId,
     /// Whether this node is in touch with a majority. Without one, its metadata may be outdated, and clients should ask another.
     pub(super) has_lease: bool,
-    primary: NodeId,
+    primary: Primary,
     pub(super) primary_address: Endpoint,
     epoch: u64,
     in_sync: Vec<NodeId>,
@@ -55,7 +58,7 @@ impl View {
 
     /// Returns the other members that have an address for data. All of them serve reads.
     pub(super) fn replicas(&self) -> impl Iterator<Item = (NodeId, Endpoint)> {
-        let others = self.topology.nodes.keys().filter(|node| **node != self.primary);
+        let others = self.topology.nodes.keys().filter(|node| Primary::Member(**node) != self.primary);
         others.filter_map(|node| Some((*node, self.addresses.data(*node)?)))
     }
 
@@ -104,7 +107,9 @@ impl View {
             ("num-other-sentinels", self.other_sentinels().count().to_string()),
             ("quorum", self.quorum().to_string()),
         ];
-        self.describe(name, self.primary, &self.primary_address, "master", &more)
+        // Only Redis's own Sentinels know whether a Redis is up.
+        let node = if let Primary::Member(node) = self.primary { node } else { self.this_node };
+        self.describe(name, node, &self.primary_address, "master", &more)
     }
 
     fn describe_replica(&self, node: NodeId, at: &Endpoint) -> Reply {
@@ -142,6 +147,9 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         "SENTINEL needs the client port of standalone mode. A sharded cluster has no single primary: use a cluster client, or the \
          proxy endpoint",
     ))?;
+    if request.spec.id == SentinelFailover {
+        return fail_over(request, standalone).await;
+    }
     let name = request.args.get(2).cloned().unwrap_or_default();
     if !name.is_empty() {
         standalone.sentinel.remember_name(&name);
@@ -172,6 +180,47 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         SentinelCkquorum => view.check_quorum()?,
         _ => return Err(Error::Unsupported(request.spec.name)),
     })
+}
+
+/// Executes `SENTINEL FAILOVER name [COORDINATED]`. As in Sentinel, the reply does not wait for the new primary.
+async fn fail_over(request: &Request<'_>, standalone: &Standalone) -> Result<Reply, Error> {
+    let context = &request.server.context;
+    match &request.args[3..] {
+        [] => {}
+        // Valkey's option asks for a failover that loses no write, as every switchover does.
+        [option] if is_keyword(option, "COORDINATED") => {}
+        _ => return Err(Error::Syntax),
+    }
+    let session = request.session;
+    if !session.is_on_sentinel_port {
+        request.require_cluster_scope()?;
+    } else if standalone.settings().sentinel_password.is_none()
+        && request.server.needs_password()
+        && !session.addr.ip().to_canonical().is_loopback()
+    {
+        let text =
+            "NOPERM SENTINEL FAILOVER needs a login: set sentinel-requirepass, or send it to the client port";
+        return Err(Error::Raw(text.to_owned()));
+    }
+    let read = context.meta.read_after_election(context.propose_limit).await;
+    let state = read.map_err(|error| request.failure(&error))?.state;
+    if following::followed(&state).is_some() {
+        return Err(Error::Message(
+            "this server follows a Redis: send SENTINEL FAILOVER to one of its Sentinels",
+        ));
+    }
+    if state.metadata_version() < SWITCHOVER_REQUEST_VERSION {
+        return Err(request.failure(&"it cannot be used until all nodes are upgraded"));
+    }
+    let action = switchover::request(&state, context.keyspace_partition()).map_err(|refusal| {
+        Error::Raw(match refusal {
+            Refusal::InProgress => "INPROG Failover already in progress".to_owned(),
+            Refusal::NoReplica => "NOGOODSLAVE No suitable replica to promote".to_owned(),
+        })
+    })?;
+    let actor = session.identity().as_ref().ok_or(Error::NotAuthenticated)?.actor();
+    context.propose(&actor, action).await.map_err(|error| request.failure(&error))?;
+    Ok(Reply::ok())
 }
 
 /// Tells all members that this client may connect to them next, and will then expect a replica.

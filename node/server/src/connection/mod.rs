@@ -22,6 +22,7 @@ use crate::{
         session::{ListenerKind, Session, Signal},
     },
     commands::pubsub::subscription,
+    commands::replicaof::is_replicaof,
     connection::loading::LOADING_DATASET,
     error::Error,
     pipeline::{
@@ -294,8 +295,7 @@ impl Connection {
             Limits::before_authentication()
         });
         // A full sync from a Redis replaces the keys while clients are connected.
-        self.is_loading |=
-            self.server.is_resyncing.load(Relaxed) && self.session.listener == ListenerKind::Proxy;
+        self.is_loading |= self.server.is_resyncing();
         let max_requests = if is_authenticated && !self.is_loading { MAX_PIPELINE } else { 1 };
 
         // The requests borrow from the buffer, so it is moved out of `self` while they execute.
@@ -360,13 +360,20 @@ impl Connection {
     /// execute the command meanwhile.
     #[cold]
     fn reject_while_loading(&mut self, requests: &Requests<'_>) -> bool {
-        self.is_loading = self.server.is_loading();
+        let is_resyncing = self.server.is_resyncing();
+        self.is_loading =
+            is_resyncing || self.session.listener == ListenerKind::Proxy && self.server.is_loading();
         let Ok(spec) = lookup(requests.get(0)) else { return false };
         if !self.is_loading || self.session.identity().is_none() {
             return false;
         }
         // A transaction is rejected as a whole, because loading may end between two of its commands.
         let error = match (self.transaction.is_open(), spec.id) {
+            // The Redis whose snapshot was cut off may never return.
+            (false, id) if is_resyncing && is_replicaof(id) => return false,
+            (true, CommandId::Exec) if is_resyncing && self.transaction.is_from_redis_sentinel() => {
+                return false;
+            }
             (true, CommandId::Exec) => {
                 transaction::discard(self);
                 Error::Aborted(LOADING_DATASET.to_owned())

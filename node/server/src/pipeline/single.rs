@@ -176,7 +176,16 @@ pub(crate) async fn execute_on_node(
     // `None` means that the command has no reply of its own.
     let result = match spec.id {
         CommandId::ClientReply => set_reply_mode(connection, &args[2]),
+        CommandId::Replconf if commands::replication::asks_for_admin_address(args) => {
+            commands::replication::admin_address(&request).map(Some)
+        }
         CommandId::Replconf => connection.replica_options.get_or_insert_default().set(&args[1..]),
+        // Redis's FAILOVER picks any replica, whatever its priority. After this error, Redis stays the primary.
+        CommandId::Psync if args.get(3).is_some_and(|option| option.eq_ignore_ascii_case(b"FAILOVER")) => {
+            Err(Error::Message(
+                "Predis cannot be the target of FAILOVER. To cut over, send REPLICAOF NO ONE to it",
+            ))
+        }
         id @ (CommandId::Sync | CommandId::Psync) => {
             Err(Box::pin(redis_replicas::serve(connection, id)).await?)
         }

@@ -14,6 +14,8 @@ pub struct StandaloneConfig {
     pub read_only: BTreeMap<String, String>,
     /// Whether the node starts with an import, which [`super::StandaloneSaving::set_importing`] ends.
     pub is_loading: bool,
+    /// Whether that import restores keys from after a cutover, which `replicaof` must not replace.
+    pub restores_cutover: bool,
     /// The name of the RDB file.
     pub dbfilename: String,
     /// The Redis to follow.
@@ -48,6 +50,7 @@ impl Default for StandaloneConfig {
             settings: Settings::default(),
             read_only: BTreeMap::new(),
             is_loading: false,
+            restores_cutover: false,
             dbfilename: "dump.rdb".to_owned(),
             replicaof: None,
             config_file: None,

@@ -23,7 +23,7 @@ use crate::tunables::Tunables;
 use crate::{Server, pubsub::notifications};
 use predis_io::{Directory, Pending};
 use predis_meta::{Action, ClusterState, Expect, TenantSettings};
-use predis_persistence::{append_log, saving::StandaloneSaving};
+use predis_persistence::{append_log, following, saving::StandaloneSaving};
 use predis_policy::PolicyKind;
 use predis_settings::{APPENDFSYNC, APPENDONLY, NODE_TIMEOUT, cluster_parameters, find_directive};
 use predis_types::TenantId;
@@ -83,6 +83,8 @@ pub struct Standalone {
     cluster_settings: BTreeMap<&'static str, String>,
     /// The Redis that the node was told to follow at its start.
     replicaof: Option<RedisPrimary>,
+    /// Whether it has started from an RDB file that was written after a cutover.
+    restores_cutover: bool,
     /// The state of the link to the Redis that the node follows.
     pub link: Mutex<redis_primary::LinkStatus>,
     /// The TLS files of that link.
@@ -123,6 +125,7 @@ impl Standalone {
             notifications: None,
             cluster_settings: BTreeMap::new(),
             replicaof: config.replicaof,
+            restores_cutover: config.restores_cutover,
             link: Mutex::default(),
             link_tls: redis_primary::LinkTls::default(),
             scratch,
@@ -157,14 +160,11 @@ impl Standalone {
         self.settings.borrow()
     }
 
-    /// Checks that the cluster can honour `replicaof` and the settings of the append-only log that this node was started with.
+    /// Checks that the cluster can honour the settings of the append-only log that this node was started with.
     ///
     /// # Errors
     /// The setting that it cannot honour, and the reason.
     pub fn check_startup_settings(&self, state: &ClusterState) -> Result<(), String> {
-        if self.replicaof.is_some() {
-            redis_primary::ensure_supported(state).map_err(|reason| format!("replicaof: {reason}"))?;
-        }
         if self.keeps_clusters_log(state) && self.cluster_settings.contains_key(APPENDONLY.name) {
             tracing::warn!(
                 "ignoring `appendonly no`, because the other nodes use the log: CONFIG SET turns it off on all"
@@ -186,6 +186,24 @@ impl Standalone {
         })
     }
 
+    /// Logs a warning if this node's `replicaof` line has had no effect on `state`.
+    pub fn warn_if_replicaof_is_ignored(&self, state: &ClusterState) {
+        let followed = following::followed(state);
+        let Some(line) = self.replicaof.as_ref().filter(|line| Some(*line) != followed.as_ref()) else {
+            return;
+        };
+        let reason = match followed {
+            Some(followed) => format!("the server follows {}", followed.addr()),
+            None if following::is_cut_over(state) => {
+                "the server was cut over from Redis, and has its own keys".to_owned()
+            }
+            None => "one node's configuration must not replace the keys of a running server".to_owned(),
+        };
+        tracing::warn!(
+            "ignoring `replicaof {line}`, because {reason}: remove the line. The command REPLICAOF still works"
+        );
+    }
+
     /// Returns true if this node was started with a weaker `appendfsync` than the other nodes' clients rely on.
     fn would_weaken_sync(&self, state: &ClusterState) -> bool {
         let strength = |policy: &str| ["no", "everysec", "always"].iter().position(|known| *known == policy);
@@ -205,8 +223,9 @@ impl Standalone {
     /// `replicaof` and the notifications that this node was started with, or `None` if it has them.
     ///
     /// If the node was not given one of them, it keeps the cluster's value, so that `--join` alone changes nothing. Only the
-    /// sole member of a cluster returns to Redis's default, as a restarted Redis does.
-    pub fn next_startup_action(&self, state: &ClusterState) -> Option<Action> {
+    /// sole member of a cluster returns to Redis's default, as a restarted Redis does. `is_bootstrapping` says that this start
+    /// has created the cluster, which other nodes may have joined already.
+    pub fn next_startup_action(&self, state: &ClusterState, is_bootstrapping: bool) -> Option<Action> {
         let tenant = TenantId::default();
         let is_alone = state.nodes().len() == 1;
         let current = &state.tenants().get(&tenant)?.settings;
@@ -215,8 +234,21 @@ impl Standalone {
             let settings = TenantSettings { policy: policy.name().to_owned(), ..current.clone() };
             return Some(Action::UpdateTenant { tenant, settings, expect: Some(current.clone()) });
         }
-        if (is_alone || self.replicaof.is_some())
-            && let Some(action) = redis_primary::action_to_follow(state, self.replicaof.as_ref())
+        if self.restores_cutover
+            && let Some(action) = following::action_to_restore_cutover(state)
+        {
+            return Some(action);
+        }
+        // As in Redis, the configuration of a replica never affects the keys of its primary.
+        if (is_alone || is_bootstrapping)
+            && let Some(action) = following::action_at_start(state, self.replicaof.as_ref())
+        {
+            return Some(action);
+        }
+        // An RDB file is always whole, and a sole member loads one unless it has only its log.
+        if is_alone
+            && (self.saving.is_importing_at_start() || !append_log::is_enabled(state))
+            && let Some(action) = following::action_to_end_load(state)
         {
             return Some(action);
         }

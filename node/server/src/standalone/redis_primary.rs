@@ -1,40 +1,14 @@
-//! What the server knows of the Redis that it follows: the setting, how to connect, and the state of the link.
-//!
-//! The setting is part of the cluster metadata, so that every node rejects writes and a new primary resumes the replication. The
-//! link itself is a task of the node.
+//! The link to the Redis that the server follows: how to connect, and its state. The link itself is a task of the node.
 
 use super::Settings;
 use predis_io::{Connector, Pending};
-use predis_meta::{Action, ClusterState, Expect};
 use predis_psync::{Endpoint, Link, Tls};
-use predis_settings::{REPLICAOF, RedisPrimary};
+use predis_settings::RedisPrimary;
 use predis_types::lock;
 use std::{
     path::{Path, PathBuf},
     sync::Mutex,
 };
-
-/// The first version of the cluster metadata in which all members reject writes while they follow a Redis.
-const METADATA_VERSION: u32 = 8;
-
-/// Returns the Redis that the default tenant follows, if there is one.
-pub fn configured(state: &ClusterState) -> Option<RedisPrimary> {
-    let (host, port) = state.config().get(REPLICAOF.name)?.split_once(' ')?;
-    RedisPrimary::parse(host, port).ok()?
-}
-
-/// Returns the change that makes the default tenant follow `primary`, or no server. Returns `None` if it already does.
-pub(crate) fn action_to_follow(state: &ClusterState, primary: Option<&RedisPrimary>) -> Option<Action> {
-    let value = primary.map(RedisPrimary::to_string);
-    let key = REPLICAOF.name.to_owned();
-    (configured(state).as_ref() != primary).then_some(Action::SetConfig { key, value, expect: Expect::Any })
-}
-
-/// Checks that every member would honour the setting.
-pub(crate) fn ensure_supported(state: &ClusterState) -> Result<(), &'static str> {
-    let is_supported = state.nodes().len() == 1 || state.metadata_version() >= METADATA_VERSION;
-    if is_supported { Ok(()) } else { Err("it cannot be used until all nodes are upgraded") }
-}
 
 /// The TLS files of the link. They are read for each connection, and the last valid ones stay in use while they are invalid.
 #[derive(Default)]

@@ -1,18 +1,20 @@
 //! What a standalone node keeps for Sentinel clients. `commands/sentinel.rs` replies to their queries.
 //!
 //! There are no Sentinels that watch and vote, because Raft chooses the primary. Clients only need to discover it, and since every
-//! node forwards to the primary, an outdated answer costs one hop.
+//! node forwards to the primary, an outdated answer costs one hop. While the server follows a Redis, that is the primary, so
+//! applications can move to these nodes' Sentinel addresses before the cutover.
 
 use super::Standalone;
 use crate::Server;
-use crate::clients::session::Session;
+use crate::clients::session::{ListenerKind, Session};
 use bytes::Bytes;
 use predis_access::{Identity, TenantState, WrongPass};
 use predis_acl::{ChannelDefault, Definition, Permissions};
 use predis_meta::ClusterState;
+use predis_persistence::following;
 use predis_rollout::{ClientAddress, Labels};
 use predis_router::Endpoint;
-use predis_settings::{BindAddress, Password};
+use predis_settings::{BindAddress, Password, RedisPrimary, ReplicaRole};
 use predis_types::{NodeId, TenantId, TokenDigest, lock};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -31,10 +33,24 @@ const RULES: &str = "allchannels +sentinel +auth +hello +ping +quit +reset +role
 /// For how long after a client has asked for the replicas its new connections are told which nodes are replicas.
 const REPLICA_CLIENT_US: u64 = 60_000_000;
 
+/// The least time between two log lines about a refused command of Redis's Sentinels, each of which repeats it every 10 s.
+const REFUSAL_LOG_US: u64 = 60_000_000;
+
+/// How the names of client libraries begin that ask every given node for its role, and fail if several are masters.
+const PRIMARY_SEEKING_LIBRARIES: [&[u8]; 1] = [b"glide"];
+
 /// Limits on what is remembered of clients, who may not have authenticated.
 const MAX_REPLICA_CLIENTS: usize = 65_536;
 const MAX_ASKED_NAMES: usize = 32;
 const MAX_NAME_BYTES: usize = 256;
+
+/// The server to which writes should go.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Primary {
+    Member(NodeId),
+    /// The Redis that the server follows.
+    Redis(RedisPrimary),
+}
 
 /// The state that lasts for the whole process.
 pub(crate) struct Sentinel {
@@ -44,7 +60,9 @@ pub(crate) struct Sentinel {
     replica_clients: Mutex<BTreeMap<IpAddr, u64>>,
     /// The primary's names in recent queries, oldest first.
     asked_names: Mutex<VecDeque<Bytes>>,
-    last_primary: Mutex<Option<NodeId>>,
+    last_primary: Mutex<Option<Primary>>,
+    /// When a refusal was last logged, in microseconds of the monotonic clock.
+    refusal_logged_us: Mutex<Option<u64>>,
 }
 
 impl Default for Sentinel {
@@ -63,6 +81,7 @@ impl Default for Sentinel {
             replica_clients: Mutex::default(),
             asked_names: Mutex::default(),
             last_primary: Mutex::default(),
+            refusal_logged_us: Mutex::default(),
         }
     }
 }
@@ -83,11 +102,24 @@ impl Sentinel {
         }
     }
 
+    /// Returns true if a refused command of Redis's Sentinel should be logged now, and then records that it was.
+    pub(crate) fn may_log_refusal(&self, now_us: u64) -> bool {
+        let mut logged_us = lock(&self.refusal_logged_us);
+        logged_us.take_if(|logged_us| now_us >= *logged_us + REFUSAL_LOG_US);
+        let is_due = logged_us.is_none();
+        logged_us.get_or_insert(now_us);
+        is_due
+    }
+
     /// Returns true if a client at this address has recently asked for the replicas.
     pub(crate) fn expects_replicas(&self, ip: IpAddr, now_us: u64) -> bool {
         let asked_us = lock(&self.replica_clients).get(&client_key(ip)).copied();
         asked_us.is_some_and(|asked_us| now_us < asked_us + REPLICA_CLIENT_US)
     }
+}
+
+fn is_local(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// A local client may use another loopback address for each node.
@@ -99,8 +131,6 @@ impl Standalone {
     /// Returns the address that this node announces to Sentinel clients. Other nodes reach it at `grpc_addr`.
     pub fn client_address(&self, grpc_addr: &str) -> ClientAddress {
         let settings = self.settings();
-        let is_local =
-            |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let is_wildcard =
             |host: &str| host.ends_with('*') || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
         let member_host = grpc_addr.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
@@ -188,14 +218,30 @@ impl MemberAddresses {
         Some(Endpoint::new(address.host.unwrap_or_else(|| self.local_ip.to_string()), port))
     }
 
-    /// Returns the member to which writes should go. While there is no primary, or its address is unknown, that is this node.
-    pub(crate) fn primary(&self, server: &Server) -> Option<(NodeId, Endpoint)> {
-        let primary = server.context.topology.load().primary(server.context.keyspace_partition());
-        primary.into_iter().chain([self.this_node]).find_map(|node| Some((node, self.data(node)?)))
+    fn of_primary(&self, primary: &Primary) -> Option<Endpoint> {
+        match primary {
+            Primary::Member(node) => self.data(*node),
+            Primary::Redis(RedisPrimary { host, port }) if is_local(host) && !self.local_ip.is_loopback() => {
+                Some(Endpoint::new(self.local_ip.to_string(), *port))
+            }
+            Primary::Redis(RedisPrimary { host, port }) => Some(Endpoint::new(host.clone(), *port)),
+        }
+    }
+
+    /// Returns the server to which writes should go. While there is no primary, or its address is unknown, that is this node.
+    pub(crate) fn primary(&self, server: &Server) -> Option<(Primary, Endpoint)> {
+        let mut candidates = server.current_primary().into_iter().chain([Primary::Member(self.this_node)]);
+        candidates.find_map(|primary| self.of_primary(&primary).map(|endpoint| (primary, endpoint)))
     }
 }
 
 impl Server {
+    fn current_primary(&self) -> Option<Primary> {
+        let context = &self.context;
+        let redis = following::followed(&context.meta.published().state).map(Primary::Redis);
+        redis.or_else(|| context.topology.load().primary(context.keyspace_partition()).map(Primary::Member))
+    }
+
     /// Records that the client at `ip` has asked a member for the replicas.
     pub(crate) fn remember_sentinel_client(&self, ip: &[u8]) {
         let ip = str::from_utf8(ip).ok().and_then(|ip| ip.parse().ok());
@@ -208,11 +254,24 @@ impl Server {
 
     /// Returns the primary's address if this node presents itself to the client as a replica.
     ///
-    /// Any node accepts writes, so to other clients each one is a master. But Sentinel clients that want a replica check its role.
+    /// Any node accepts writes, so to other clients each one is a master. But Sentinel clients that want a replica check its role,
+    /// and some libraries accept only one master.
     pub(crate) fn primary_for_replica_client(&self, session: &Session) -> Option<Endpoint> {
-        let standalone = self.context.standalone.as_ref().filter(|_| session.expects_replicas)?;
-        let (node, endpoint) = MemberAddresses::new(self, standalone, session).primary(self)?;
-        (node != self.context.node()).then_some(endpoint)
+        let standalone =
+            self.context.standalone.as_ref().filter(|_| session.listener == ListenerKind::Proxy)?;
+        let role = standalone.settings().replica_role;
+        let seeks_primary = || {
+            let library = session.labels().lib_name.to_ascii_lowercase();
+            PRIMARY_SEEKING_LIBRARIES.iter().any(|start| library.starts_with(start))
+        };
+        if !(session.expects_replicas
+            || role == ReplicaRole::Replica
+            || role == ReplicaRole::Auto && seeks_primary())
+        {
+            return None;
+        }
+        let (primary, endpoint) = MemberAddresses::new(self, standalone, session).primary(self)?;
+        (primary != Primary::Member(self.context.node())).then_some(endpoint)
     }
 
     /// Announces a new primary to subscribers, and forgets clients that have stopped asking for replicas.
@@ -221,10 +280,10 @@ impl Server {
         let sentinel = &standalone.sentinel;
         lock(&sentinel.replica_clients).retain(|_, asked_us| now_us < *asked_us + REPLICA_CLIENT_US);
 
-        let Some(new) = self.context.topology.load().primary(self.context.keyspace_partition()) else {
+        let Some(new) = self.current_primary() else { return };
+        let Some(old) = lock(&sentinel.last_primary).replace(new.clone()).filter(|old| *old != new) else {
             return;
         };
-        let Some(old) = lock(&sentinel.last_primary).replace(new).filter(|old| *old != new) else { return };
         let mut names: BTreeSet<Bytes> = lock(&sentinel.asked_names).iter().cloned().collect();
         names.extend(standalone.settings().sentinel_names.iter().cloned().map(Bytes::from));
         // An application's own patterns on the client port must not receive these messages.
@@ -232,7 +291,7 @@ impl Server {
             self.context.channels.notify_each(tenant, SWITCH_CHANNEL, includes_patterns, |session| {
                 let addresses = MemberAddresses::new(self, standalone, session);
                 let Some((_, to)) = addresses.primary(self) else { return Vec::new() };
-                let from = addresses.data(old).unwrap_or_else(|| to.clone());
+                let from = addresses.of_primary(&old).unwrap_or_else(|| to.clone());
                 let change = format!(" {} {} {} {}", from.host, from.port, to.host, to.port);
                 names.iter().map(|name| [name, change.as_bytes()].concat().into()).collect()
             });

@@ -28,7 +28,7 @@ pub(crate) use participant::MAX_LOCK_AGE;
 
 use crate::{
     clients::session::ListenerKind,
-    commands::pubsub::subscription,
+    commands::{pubsub::subscription, replicaof},
     connection::Connection,
     error::Error,
     pipeline::{
@@ -129,8 +129,13 @@ impl TransactionState {
     }
 
     /// Iterates over the queued commands.
-    pub(crate) fn commands(&self) -> impl Iterator<Item = &OwnedCommand> {
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &OwnedCommand> + Clone {
         self.queue.iter().flat_map(|queue| &queue.commands).map(|queued| &queued.command)
+    }
+
+    /// Returns true if the queued commands are those with which Redis's Sentinel reconfigures a server.
+    pub(crate) fn is_from_redis_sentinel(&self) -> bool {
+        replicaof::is_sentinel_transaction(self.commands().map(|command| command.spec.id))
     }
 }
 
@@ -285,6 +290,11 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
 /// Checks that a command may be part of a transaction, and returns where its keys are.
 fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Result<Keys, Error> {
     match *plan {
+        Plan::Node(spec) if spec.id == CommandId::ClientKill => {
+            let ids = connection.transaction.commands().map(|command| command.spec.id).chain([spec.id]);
+            replicaof::is_sentinel_transaction(ids).then_some(Keys::None).ok_or(Error::NotQueued)
+        }
+        _ if connection.transaction.is_from_redis_sentinel() => Err(Error::NotQueued),
         Plan::Transaction(spec) if spec.id == CommandId::Unwatch => Ok(Keys::None),
         Plan::Node(spec) if is_queueable_on_node(spec, args.len()) => Ok(Keys::None),
         Plan::Node(spec) | Plan::FanOut(spec) if !spec.has_keys() && runs_in_partition(connection, spec) => {
@@ -328,7 +338,7 @@ fn precheck(
 /// transaction's other replies are delivered.
 fn is_queueable_on_node(spec: &CommandSpec, arg_count: usize) -> bool {
     use CommandId::*;
-    !(matches!(spec.id, Auth | ClientCaching | ClientKill | ClientReply | ClientTracking | Hello | Wait)
+    !(matches!(spec.id, Auth | ClientCaching | ClientReply | ClientTracking | Hello | Wait)
         || spec.flags.contains(Flag::NoMulti)
         || spec.name.starts_with("partition")
         || KeyspaceCommand::is_on_all_keys(spec.id)
@@ -386,6 +396,7 @@ pub(crate) async fn abort(
 
 /// `EXEC`: closes the open transaction and executes it.
 async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Result<()> {
+    let is_from_sentinel = connection.transaction.is_from_redis_sentinel();
     let TransactionState { watched, queue, .. } = discard(connection);
     let Queue { commands, is_aborted, .. } = queue.unwrap_or_default();
     if is_aborted {
@@ -405,6 +416,12 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
     }
     if watched.values().any(|watch| watch.tenant != tenant) {
         return connection.complete(spec, Ok(Reply::NullArray)).await;
+    }
+    if is_from_sentinel {
+        let commands: Vec<OwnedCommand> = commands.into_iter().map(|queued| queued.command).collect();
+        let Connection { server, session, .. } = connection;
+        let result = Box::pin(replicaof::run_sentinel_transaction(server, session, &commands)).await;
+        return connection.complete(spec, result).await;
     }
 
     let mut locations = commands

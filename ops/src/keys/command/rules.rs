@@ -68,6 +68,7 @@ pub(super) fn danger(spec: &CommandSpec) -> Option<&'static str> {
         ConfigSet => "This changes the configuration of a running server.",
         ConfigRewrite => "This changes the server's configuration file.",
         ConfigResetstat => "This resets the node's statistics.",
+        SentinelFailover => "This moves the primary to another node.",
         AclSetuser | AclDeluser | AclLoad | AclSave => "This changes who has access to the cluster.",
         _ => return None,
     })

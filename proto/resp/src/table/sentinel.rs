@@ -1,6 +1,6 @@
 //! The command table entries for the queries by which Sentinel clients find the primary and the replicas.
 
-use crate::{Category, CommandId, CommandSpec, Flag, Group};
+use crate::{Category, CommandId, CommandSpec, Flag, Group, Role};
 
 /// The top-level commands of this family.
 pub(super) static COMMANDS: &[CommandSpec] =
@@ -22,6 +22,12 @@ static SENTINEL: &[CommandSpec] = &[
     query(CommandId::SentinelCkquorum, 3, "2.8.4")
         .syntax("name")
         .summary("Checks that enough members are up for a failover"),
+    CommandSpec::new(CommandId::SentinelFailover, -3, Group::Server, "2.8.4")
+        .syntax("name [COORDINATED]")
+        .summary("Makes a replica the primary, without losing a write")
+        .complexity("O(N), where N is the number of members")
+        .flags(&[Flag::Admin, Flag::Noscript, Flag::Stale])
+        .role(Role::Admin),
     query(CommandId::SentinelGetMasterAddrByName, 3, "2.8.4")
         .syntax("name")
         .summary("Returns the address of the primary"),

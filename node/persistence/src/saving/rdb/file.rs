@@ -1,6 +1,6 @@
 //! Turns an export into a complete RDB file, for this node's disk or for a Redis replica.
 
-use crate::NodeStorage;
+use crate::{NodeStorage, following};
 use bytes::Bytes;
 use predis_engine::{Export, ExportReader};
 use predis_io::Pending;
@@ -13,6 +13,9 @@ use std::collections::BTreeMap;
 pub fn node_field_value(cluster: ClusterId, node: NodeId) -> String {
     format!("{cluster}/{node}/")
 }
+
+/// The field that marks the files of a server that has been cut over from a Redis.
+pub(super) const CUTOVER_FIELD: &str = "predis-cutover";
 
 /// Other tasks run after the checksum has taken in this many bytes of one string, which may have hundreds of megabytes.
 const CHECKSUM_STEP_BYTES: usize = 1 << 20;
@@ -42,6 +45,9 @@ impl RdbFile {
         header.aux("predis-file", format!("{:016x}", serving.random()));
         if matches!(reader, ExportReader::Disk) {
             header.aux("predis-node", node_field_value(serving.cluster, serving.node()));
+        }
+        if following::is_cut_over(&serving.meta.published().state) {
+            header.aux(CUTOVER_FIELD, "1");
         }
         libraries.values().for_each(|code| header.library(code.as_bytes()));
         RdbFile {

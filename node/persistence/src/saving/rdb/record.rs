@@ -2,7 +2,7 @@
 //!
 //! Files are compared by their contents, because copying changes their times.
 
-use super::RdbPath;
+use super::{RdbPath, file::CUTOVER_FIELD};
 use crate::saving::files::Index;
 use predis_io::{Directory, Pending, directory::if_found};
 use predis_rdb::aof::has_rdb_signature;
@@ -73,6 +73,18 @@ pub fn is_recorded(data_directory: &dyn Directory) -> Pending<'_, bool> {
     Box::pin(async move { Index::read(data_directory).await.is_ok_and(|index| index.rdb.is_some()) })
 }
 
+/// Returns true if a server has written this file after its cutover from a Redis.
+pub fn is_from_after_cutover(file: &RdbPath) -> Pending<'_, bool> {
+    Box::pin(async move {
+        let head = file.directory.read(&file.name, 0, HEAD_BYTES).await;
+        head.is_ok_and(|head| contains(&head, CUTOVER_FIELD))
+    })
+}
+
+fn contains(head: &[u8], text: &str) -> bool {
+    head.windows(text.len()).any(|window| window == text.as_bytes())
+}
+
 /// Examines the RDB file before the node starts, and completes a save that a crash has interrupted. `own_name` is how the
 /// node's files name it, if it has an identity yet.
 ///
@@ -91,8 +103,7 @@ pub fn inspect<'a>(
             let Some(head) = if_found(file.directory.read(&file.name, 0, HEAD_BYTES).await)? else {
                 return Ok(FileState::Absent);
             };
-            let is_own =
-                own_name.is_some_and(|name| head.windows(name.len()).any(|window| window == name.as_bytes()));
+            let is_own = own_name.is_some_and(|name| contains(&head, name));
             return Ok(if is_own { FileState::Unrecorded { has_replica } } else { FileState::Foreign });
         };
         // Loading reports a file that cannot be read, and looks for the keys elsewhere.

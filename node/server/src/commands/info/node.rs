@@ -94,7 +94,12 @@ pub(super) fn replication(request: &Request<'_>, others: &OtherNodes, fields: &m
             link_offset = link_offset.or(value.parse().ok().filter(|_| name == "slave_repl_offset"));
             fields.put(name, value);
         }
+        // Sentinel never promotes a replica of priority 0. The stock redis.conf says 100, so the directive has no effect.
+        fields.put("slave_priority", 0);
         fields.put("slave_read_only", 1);
+        let is_announced =
+            context.standalone.as_ref().is_some_and(|standalone| standalone.settings().is_announced);
+        fields.put("replica_announced", u8::from(is_announced));
     } else if let Some(primary) = request.server.primary_for_replica_client(request.session) {
         fields.put("role", "slave");
         fields.put("master_host", primary.host);

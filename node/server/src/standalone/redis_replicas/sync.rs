@@ -66,8 +66,12 @@ pub(crate) async fn serve(connection: &mut Connection, id: CommandId) -> io::Res
     let is_psync = id == CommandId::Psync;
     let mut sync = Sync { server: &server, session: &session, partition, options, is_psync, writing };
     let killed = poll_fn(|cx| if session.poll_killed(cx) { Poll::Ready(()) } else { Poll::Pending });
+    let mut applied = server.context.engine.replicas.watch_metadata_index();
     let reason = tokio::select! {
         biased;
+        true = async { applied.wait_for(|_| server.is_resyncing()).await.is_ok() } => {
+            "the keys are being replaced by the snapshot of a Redis".to_owned()
+        }
         () = killed => "it was killed".to_owned(),
         () = session.wait_for_stop() => "this node stops serving".to_owned(),
         Err(reason) = read_acknowledgements(reading, acknowledged) => reason,
