@@ -1,12 +1,12 @@
 //! `predis ctl import`: the arguments, signal handling and output of an import. `predis_import` does the work.
 
 use crate::{
-    answer::Answer, backup::Members, bar::Steps, conversion, session::Session, target::Target, time::now_ms,
+    answer::Answer, backup::Members, bar::Steps, conversion, import_login::Login, session::Session,
+    time::now_ms,
 };
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use predis_cli_common::{failure::Failure, output, stop::Signals};
-use predis_client::{Config, Credentials};
 use predis_convert::AppendOnlyFiles;
 use predis_import::{
     Count, Event, HasCommands, Report, Sink, Source, SourceOptions, import_file, import_live,
@@ -65,7 +65,8 @@ pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, 
     };
     let source = Source::parse(&args.source, options).map_err(Failure::usage)?;
     let progress = Progress { quiet: session.json, phase: RefCell::default() };
-    let sink = Sink::new(client_config(&session.target), session.target.address_map.clone(), move |event| {
+    let login = Login::open(session).await?;
+    let sink = Sink::new(login.config.clone(), session.target.address_map.clone(), move |event| {
         progress.show(event)
     })
     .allow_partial(args.allow_partial)
@@ -74,6 +75,7 @@ pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, 
         Some(source) => from_server(session, &source, &sink).await,
         None => from_file(Path::new(&args.source), &sink, session.json).await,
     };
+    login.close(session).await;
     let counts = counts.map_err(|error| {
         let state = if sink.has_written() { "the import is incomplete" } else { "nothing was imported" };
         Failure::failed(anyhow!("{error:#}; {state}"))
@@ -86,15 +88,6 @@ pub(crate) async fn run(session: &Session, args: &ImportArgs) -> Result<Answer, 
     }
     crate::show(&answer, session.json)?;
     Err(Failure::failed(anyhow!("the cluster differs from the source: {}", differences.join("; "))))
-}
-
-fn client_config(target: &Target) -> Config {
-    let mut config = Config::new([target.addr.as_str()]);
-    config.tls = target.tls.clone();
-    if let Some(token) = &target.token {
-        config.credentials = Credentials::Token { user: None, token: token.clone() };
-    }
-    config
 }
 
 /// Imports a file. A signal aborts the import.

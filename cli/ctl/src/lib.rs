@@ -27,6 +27,7 @@ pub mod federate;
 mod follow;
 mod hotkeys;
 mod import;
+mod import_login;
 mod majority;
 pub mod members;
 mod metrics;

@@ -92,7 +92,7 @@ const ROWS: &[Row] = &[
     Row("experiments stop ab", &["Models/List", "Models/Refuse"]),
     Row("audit --limit 5", &["Audit/List"]),
     // Keys go to the RESP ports, and this file has none.
-    Row("import DIR/empty.rdb", &[]),
+    Row("import DIR/empty.rdb", &["Topology/Follow"]),
     Row("export DIR/exported.rdb", BACKUP_METHODS),
     Row("watch --count 1", &["Cluster/Watch"]),
     Row("backup create --to DIR/above/new", BACKUP_METHODS),
