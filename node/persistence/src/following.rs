@@ -8,7 +8,7 @@
 //! A full sync replaces all keys. So after the cutover, neither a file nor a Sentinel can start one. RDB files are marked
 //! too, so that this also holds for a server that is rebuilt from one.
 
-use predis_meta::{Action, ClusterState, Expect, FOLLOWING_VERSION};
+use predis_meta::{Action, ClusterState, FOLLOWING_VERSION};
 use predis_settings::{REPLICAOF, RedisPrimary};
 use predis_types::Epoch;
 
@@ -52,7 +52,7 @@ pub fn ensure_supported(state: &ClusterState) -> Result<(), &'static str> {
 /// Returns the change that makes the default tenant follow `primary`, or cuts over. Returns `None` if nothing would change.
 pub fn action_to_follow(state: &ClusterState, primary: Option<&RedisPrimary>) -> Option<Action> {
     let value = primary.map_or_else(|| CUT_OVER.to_owned(), RedisPrimary::to_string);
-    (followed(state).as_ref() != primary).then(|| replace(state, REPLICAOF.name, Some(value)))
+    (followed(state).as_ref() != primary).then(|| state.plan_config_change(REPLICAOF.name, Some(value)))
 }
 
 /// Returns the next change for the `replicaof` line of a starting node that speaks for the whole cluster. Only an edit applies,
@@ -63,29 +63,23 @@ pub fn action_at_start(state: &ClusterState, line: Option<&RedisPrimary>) -> Opt
         return None;
     }
     let follow = action_to_follow(state, line).filter(|_| !is_cut_over(state));
-    follow.or_else(|| Some(replace(state, APPLIED_LINE, text)))
+    follow.or_else(|| Some(state.plan_config_change(APPLIED_LINE, text)))
 }
 
 /// Returns the change that carries the cutover over from a restored RDB file, unless the cluster has a record of its own.
 pub fn action_to_restore_cutover(state: &ClusterState) -> Option<Action> {
     let is_unrecorded = !state.config().contains_key(REPLICAOF.name);
-    is_unrecorded.then(|| replace(state, REPLICAOF.name, Some(CUT_OVER.to_owned())))
+    is_unrecorded.then(|| state.plan_config_change(REPLICAOF.name, Some(CUT_OVER.to_owned())))
 }
 
 /// Returns the change that records the start of a load in `epoch`. Returns `None` while a member would not honour the record,
 /// because it would not remove it either.
 pub fn action_to_begin_load(state: &ClusterState, epoch: Epoch) -> Option<Action> {
     (state.metadata_version() >= FOLLOWING_VERSION)
-        .then(|| replace(state, LOADING_EPOCH, Some(epoch.to_string())))
+        .then(|| state.plan_config_change(LOADING_EPOCH, Some(epoch.to_string())))
 }
 
 /// Returns the change that records that the keys are whole, or `None` if that is recorded.
 pub fn action_to_end_load(state: &ClusterState) -> Option<Action> {
-    is_snapshot_partial(state).then(|| replace(state, LOADING_EPOCH, None))
-}
-
-/// Returns a change of a setting that fails if another change comes first.
-fn replace(state: &ClusterState, key: &str, value: Option<String>) -> Action {
-    let expect = state.config().get(key).cloned().map_or(Expect::Absent, Expect::Value);
-    Action::SetConfig { key: key.to_owned(), value, expect }
+    is_snapshot_partial(state).then(|| state.plan_config_change(LOADING_EPOCH, None))
 }
