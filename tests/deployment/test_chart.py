@@ -176,7 +176,9 @@ def test_resources_are_quantities_and_must_hold_the_keys(render, limit, is_too_l
     assert ("outgrow memoryLimit" in nodes["metadata"]["annotations"].get("predis/warning", "")) == is_too_low
 
 
-@pytest.mark.parametrize(("alias", "name"), [("pageCache", "shop-page-cache"), ("page_cache", "shop-page-cache"), ("c2", "shop-c2")])
+@pytest.mark.parametrize(
+    ("alias", "name"), [("pageCache", "shop-page-cache"), ("page_cache", "shop-page-cache"), ("c2", "shop-c2")]
+)
 def test_any_alias_gives_valid_names(render, parent, alias, name):
     (parent / "Chart.yaml").write_text((parent / "Chart.yaml").read_text().replace("sessions", alias))
     assert ("Service", name) in render({}, parent)

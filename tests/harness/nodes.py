@@ -163,7 +163,8 @@ class Node(Process):
 
     def command(self):
         if self.mode == "standalone":
-            own = [*filter(None, [self.conf]), "--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
+            own = [self.conf] if self.conf else []
+            own += ["--dir", self.directory, "--bind", "127.0.0.1", "--port", self.port, "--cluster-listen"]
         else:
             own = ["--data-dir", self.directory, "--proxy-listen", address(self.port), "--listen"]
         common = ["--name", self.name, "--grpc", address(self.grpc_port), "--metrics", address(self.metrics_port)]

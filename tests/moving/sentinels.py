@@ -17,7 +17,9 @@ class Sentinels:
             listening = ["port 0", f"tls-port {own}"] if tls else [f"port {own}"]
             timing = ["sentinel down-after-milliseconds mymaster 2000", "sentinel failover-timeout mymaster 10000"]
             path = lab.directory / f"sentinel-{own}.conf"
-            path.write_text("\n".join(["bind 127.0.0.1", *listening, f"sentinel monitor mymaster 127.0.0.1 {port} 2", *timing, *lines]))
+            path.write_text(
+                "\n".join(["bind 127.0.0.1", *listening, f"sentinel monitor mymaster 127.0.0.1 {port} 2", *timing, *lines])
+            )
             self.processes.append(lab.spawn(f"sentinel-{own}", tool(flavor, "server"), path, "--sentinel"))
         self.clients = [redis.Redis("127.0.0.1", own, decode_responses=True, **tls or {}) for own in self.ports]
         for client in self.clients:

@@ -96,7 +96,9 @@ def test_the_move_and_the_way_back(lab, flavor):
     def cut_over(old, new):
         login = f"--tls --cacert {certificates.ca} --cert {certificates.certificate} --key {certificates.key} --user admin"
         variables = {"OLD": f"-p {old.port} {login}", "NEW": f"-p {new.port} {login}", "REDISCLI_AUTH": "secret"}
-        subprocess.run(["sh", "-c", CUTOVER.replace("redis-cli", str(tool(flavor, "cli")))], env=os.environ | variables, check=True)
+        subprocess.run(
+            ["sh", "-c", CUTOVER.replace("redis-cli", str(tool(flavor, "cli")))], env=os.environ | variables, check=True
+        )
 
     first = start_redis("first")
     follows_first = f"replicaof 127.0.0.1 {first.port}"
