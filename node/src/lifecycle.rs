@@ -244,6 +244,7 @@ impl Lifecycle {
             {
                 None => access.next_startup_action(
                     state,
+                    self.identity.node,
                     last_loaded.as_ref(),
                     requirepass,
                     self.io.clock.wall_ms(),

@@ -1,8 +1,11 @@
 """`aclfile`, `user` lines and `rename-command`."""
 
+import shutil
+
 import pytest
 
 from harness import wait_until
+from harness.nodes import address
 from harness.peers import Peer
 
 from .raw import Connection
@@ -61,6 +64,21 @@ def test_a_temporary_grant_ends_when_the_file_returns_to_its_earlier_content(lab
         node.start()
         nodes.settle()
     assert not any(may(node, "ann", "DEL a") or may(node, "visitor", "GET a") for node in nodes)
+
+
+def test_a_rollout_to_new_disks_revokes_what_no_file_has(lab, aclfile):
+    nodes = lab.cluster("--aclfile", aclfile, mode="standalone")
+    aclfile.write_text(USERS + "user visitor on >secret ~* +@all\n")
+    assert all(node.client.acl_load() for node in nodes)
+    aclfile.write_text(USERS)
+    for index, node in enumerate(nodes):
+        assert may(node, "visitor", "GET a")
+        node.stop()
+        shutil.rmtree(node.directory)
+        node.flags = ["--aclfile", aclfile, "--join", address(nodes[index - 1].port)]
+        node.start()
+        nodes.wait_for_voters().settle()
+    assert not any(may(node, "visitor", "GET a") for node in nodes)
 
 
 @pytest.mark.quick

@@ -2,8 +2,9 @@
 //!
 //! The metadata outlives the process, and commands and other nodes change it. So a node applies only the edits since it last loaded
 //! its file. A node that has never loaded one relies on the cluster's history of all lines, by which it tells a stale line from a
-//! new one.
+//! new one, and on the files of the other members.
 
+use crate::member_files::is_unanimous;
 use crate::merge::{Versions, merge};
 use crate::set_user::{stored_user, supports_rules};
 use crate::user_list::{file_users, fingerprint, from_file, is_reserved, line_fingerprint};
@@ -53,6 +54,7 @@ pub fn plan_startup(
 
     let mut users = BTreeMap::from_iter(list.renamed_admin(state));
     let frees_admin = !users.is_empty();
+    let is_agreed = !list.users.is_empty() && is_unanimous(state, list);
     let mut skipped = Vec::new();
     let mut reserved = Vec::new();
     for (name, definition) in &list.users {
@@ -70,6 +72,7 @@ pub fn plan_startup(
                 continue;
             }
             Some(loaded) => planner.after_edit(loaded, list, name, current.as_ref()),
+            None if is_agreed && stored.is_some_and(is_from_file) => Verdict::Replace,
             None => Verdict::replace_if(planner.applies(list, name, definition, current.as_ref())),
         };
         if verdict == Verdict::Replace {
@@ -93,7 +96,9 @@ pub fn plan_startup(
         let was_listed = planner.history.contains(&fingerprint(user.name.as_bytes()));
         let is_gone = match loaded {
             Some(loaded) => loaded.list.users.contains_key(&user.name) && !is_truncated(state, list, loaded),
-            None => was_listed && planner.is_gone_from_first_file(list, user),
+            None => {
+                is_agreed && is_from_file(user) || was_listed && planner.is_gone_from_first_file(list, user)
+            }
         };
         // Without its rules the default user has all permissions, so it needs another password.
         let may_go =

@@ -77,6 +77,9 @@ pub const FOLLOWING_VERSION: u32 = 9;
 /// The first version whose Raft leader honours a requested switchover.
 pub const SWITCHOVER_REQUEST_VERSION: u32 = 9;
 
+/// The first version whose members record which ACL file they have.
+pub const MEMBER_FILES_VERSION: u32 = 9;
+
 /// The first version that records user names which are not [plain](crate::limits::is_plain_user_name).
 pub const USER_NAMES_VERSION: u32 = 9;
 

@@ -306,3 +306,20 @@ fn rules_may_name_the_commands_of_modules_but_not_misspelt_ones() {
         assert!(UserList::parse(format!("user ann {rule}").as_bytes(), ChannelDefault::None).is_err());
     }
 }
+
+#[test]
+fn an_earlier_file_on_new_disks_applies_once_every_member_has_it() {
+    let mut cluster = Cluster::with_two_nodes();
+    for (node, text, has_wide_rights) in [
+        (1, NARROW, false),
+        (2, NARROW, false),
+        (1, WIDE, true),
+        (2, WIDE, true),
+        (1, NARROW, true),
+        (2, NARROW, false),
+    ] {
+        cluster.apply(action_to_record_file(&cluster.0, predis_types::NodeId(node), &list(text)).unwrap());
+        cluster.start(Some(text));
+        assert_eq!([cluster.may("ann", "set a 1"), cluster.may("bob", "get a")], [has_wide_rights; 2]);
+    }
+}

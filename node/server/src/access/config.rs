@@ -1,9 +1,12 @@
 //! [`AccessConfig`]: the users, renamed commands and internal token that a node starts with.
 
-use predis_acl::{ChangeError, Definition, LoadedUsers, RENAMED_ADMIN_USER, Renames, UserList, plan_startup};
+use predis_acl::{
+    ChangeError, Definition, LoadedUsers, RENAMED_ADMIN_USER, Renames, UserList, action_to_record_file,
+    plan_startup,
+};
 use predis_io::TextFile;
 use predis_meta::{Action, ClusterState, DEFAULT_USER};
-use predis_types::{Secret, TokenDigest};
+use predis_types::{NodeId, Secret, TokenDigest};
 
 /// A node's configuration of access to its RESP ports.
 #[derive(Clone, Debug, Default)]
@@ -28,10 +31,14 @@ impl AccessConfig {
     pub fn next_startup_action(
         &self,
         state: &ClusterState,
+        node: NodeId,
         loaded: Option<&LoadedUsers>,
         requirepass: Option<TokenDigest>,
         now_ms: u64,
     ) -> Result<Option<Action>, String> {
+        if let Some(action) = self.users.as_ref().and_then(|list| action_to_record_file(state, node, list)) {
+            return Ok(Some(action));
+        }
         let requirepass = requirepass.map(|digest| digest.to_string());
         let startup = plan_startup(state, self.users.as_ref(), loaded, requirepass.as_deref(), now_ms);
         let startup = startup.map_err(|error| match error {

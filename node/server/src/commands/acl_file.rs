@@ -2,7 +2,7 @@
 
 use super::{Request, config};
 use crate::{access::loaded_users, error::Error};
-use predis_acl::{LoadedUsers, UserList};
+use predis_acl::{LoadedUsers, UserList, action_to_record_file};
 use predis_io::TextFile;
 use predis_meta::ACL_VERSION;
 use predis_resp::Reply;
@@ -34,6 +34,7 @@ pub(super) async fn load(request: &Request<'_>) -> Result<Reply, Error> {
     let list = UserList::parse(&text, request.channel_default()).map_err(|errors| {
         unchanged(errors.iter().take(MAX_REPORTED_LINES).map(|error| format!("{file}:{error}. ")).collect())
     })?;
+    record_file(request, &list).await?;
     let now_ms = request.server.context.clock.wall_ms();
     let proposal = request.propose(|state| {
         if let Some(name) = list.conflict(state) {
@@ -80,9 +81,14 @@ pub(super) async fn record_saved(request: &Request<'_>, list: &UserList) -> Resu
         list.action_after_saving(state).map_err(|error| request.change_error(error))
     });
     // The file has changed even if the cluster cannot be told.
-    let recorded = proposal.await;
+    let recorded = async { record_file(request, list).await.and(proposal.await) }.await;
     remember(request, list).await;
     recorded.map(drop)
+}
+
+/// Tells the cluster what this node's file has. That comes first, so that the members' files never seem to agree on older users.
+async fn record_file(request: &Request<'_>, list: &UserList) -> Result<bool, Error> {
+    request.propose(|state| Ok(action_to_record_file(state, request.server.context.node(), list))).await
 }
 
 /// Records on this node what its file has now, so that the next start applies only later edits.
