@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import xml.etree.ElementTree as ET
+from pathlib import Path
 
 import pytest
 import redis
@@ -39,6 +40,13 @@ def browse(client, requests, pages=40_000, seed=1):
 
 def has_monitor(peer):
     return any("O" in client["flags"] for client in peer.client.client_list())
+
+
+def unread_bytes(port):
+    """Returns the bytes that wait in the kernel on the connections to a port."""
+    sockets = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    queues = [fields[4] for fields in sockets if f":{port:04X}" in fields[1] + fields[2] and fields[3] == "01"]
+    return sum(int(size, 16) for queue in queues for size in queue.split(":"))
 
 
 def watch(lab, peer, *flags):
@@ -78,6 +86,8 @@ def test_the_estimate_for_a_warm_server_has_its_hit_ratio(lab, program, policy):
     files = set(lab.directory.iterdir())
     process = watch(lab, peer, "--json", "--plot", "estimate.svg")
     hit_ratio = browse(client, 30_000)
+    # A signal ends the recording at once, also if lines are still on their way.
+    wait_until(lambda: unread_bytes(peer.port) == 0, "the command has read all lines")
     output = finish(process)
 
     report = json.loads(output)
