@@ -4,6 +4,7 @@
 //! The settings and their effect on clients are in [`predis_server::standalone`].
 
 mod follower;
+mod sentinel_watch;
 mod snapshot_load;
 mod sockets;
 

@@ -10,7 +10,8 @@ from .peers import tool
 class Sentinels:
     """Three Sentinels that monitor the primary at `port` as `mymaster`. `tls` has the options of their clients."""
 
-    def __init__(self, lab, flavor, port, *lines, tls=None):
+    def __init__(self, lab, flavor, port, *lines, tls=None, password=None):
+        lines = [*lines, f"requirepass {password}"] if password else lines
         self.ports = [lab.port() for _ in range(3)]
         self.processes = []
         for own in self.ports:
@@ -21,7 +22,9 @@ class Sentinels:
                 "\n".join(["bind 127.0.0.1", *listening, f"sentinel monitor mymaster 127.0.0.1 {port} 2", *timing, *lines])
             )
             self.processes.append(lab.spawn(f"sentinel-{own}", tool(flavor, "server"), path, "--sentinel"))
-        self.clients = [redis.Redis("127.0.0.1", own, decode_responses=True, **tls or {}) for own in self.ports]
+        self.clients = [
+            redis.Redis("127.0.0.1", own, decode_responses=True, password=password, **tls or {}) for own in self.ports
+        ]
         for client in self.clients:
             wait_until(lambda client=client: len(client.sentinel_sentinels("mymaster")) == 2, "the Sentinels know each other")
 

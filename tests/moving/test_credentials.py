@@ -34,7 +34,9 @@ def test_a_certificate_problem_is_named(lab):
 def test_the_user_for_replicas_may_join_but_not_follow(lab):
     first = lab.standalone(*REPLICA_USER)
     assert "--join" in lab.node("standalone", *REPLICA_LOGIN, "--replicaof", "127.0.0.1", first.port).failed_start()
+    denials = first.log().count("access denied")
     lab.standalone(*REPLICA_USER, *REPLICA_LOGIN, join=first)
+    assert first.log().count("access denied") == denials
 
 
 @pytest.mark.quick

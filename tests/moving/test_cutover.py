@@ -96,6 +96,7 @@ def test_redis_stays_the_primary_after_failover_to_predis_and_its_successor_need
     source, successor = Server(lab, flavor), Server(lab, flavor)
     follow(successor, source)
     follow(standalone, source)
+    wait_caught_up(standalone, source)
     source.client.execute_command("FAILOVER", "TO", "127.0.0.1", standalone.port)
     wait_until(lambda: replication(source)["master_failover_state"] == "no-failover", "the failover has ended")
     assert replication(source)["role"] == "master"
@@ -106,6 +107,28 @@ def test_redis_stays_the_primary_after_failover_to_predis_and_its_successor_need
     as_sentinel(standalone, f"127.0.0.1 {successor.port}")
     wait_caught_up(standalone, successor)
     assert (successor.client.info()["sync_full"], successor.client.info()["sync_partial_ok"]) == (0, 1)
+
+
+@pytest.mark.upgrade
+def test_a_follower_with_an_acl_file_is_upgraded_one_node_at_a_time(lab, old_predis):
+    source = Server(lab, "redis")
+    (aclfile := lab.directory / "users.acl").write_text("user ann on >secret ~* +get\n")
+    flags = ["--replicaof", "127.0.0.1", source.port, "--aclfile", aclfile]
+    nodes = lab.cluster(*flags, mode="standalone", binary=old_predis)
+    for node in nodes:
+        node.stop()
+        node.binary = lab.binary
+        node.start()
+        nodes.settle()
+        wait_caught_up(node, source)
+        assert node.connect(username="ann", password="secret").get("marker")
+    nodes[0].client.replicaof("NO", "ONE")
+    nodes[0].client.set("source", "own")
+    aclfile.write_text("user bob on >secret ~* +get\n")
+    nodes.stop()
+    nodes.start()
+    assert nodes[1].connect(username="bob", password="secret").get("source") == "own"
+    assert "ann" not in nodes[1].client.acl_users()
 
 
 def sizes_served(nodes):

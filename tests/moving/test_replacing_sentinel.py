@@ -15,10 +15,11 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
+from access.raw import Connection
 from harness import assert_stays, wait_until
 from harness.nodes import Cluster, address
 
-from .peers import BOTH, Certificates, Server, tool, wait_linked
+from .peers import BOTH, Certificates, Server, follow, tool, wait_caught_up, wait_linked
 from .sentinels import Sentinels
 
 PAGE = (Path(__file__).parents[2] / "docs/start/replacing-sentinel.md").read_text()
@@ -73,6 +74,90 @@ def assert_nothing_lost(acknowledged, server):
     print(f"{len(times)} writes, with a longest pause of {max(b - a for a, b in zip(times, times[1:], strict=False)):.2f} s")
 
 
+def run_cutover(old, new, flavor="redis", login=""):
+    variables = {"OLD": f"-p {old.port} {login}", "NEW": f"-p {new.port} {login}"} | (
+        {"REDISCLI_AUTH": "secret"} if login else {}
+    )
+    script = CUTOVER.replace("redis-cli", str(tool(flavor, "cli")))
+    return subprocess.run(["sh", "-c", script], env=os.environ | variables, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("password", [None, "secret"])
+def test_a_failover_is_followed_although_the_node_that_sentinel_knows_has_failed_too(lab, password):
+    first, second = Server(lab, "redis"), Server(lab, "redis")
+    follow(second, first)
+    sentinels = Sentinels(lab, "redis", first.port, password=password)
+    nodes = lab.cluster(*(["--sentinel-requirepass", password] if password else []), mode="standalone")
+    follow(nodes[0], first)
+    sentinels.wait_for_replicas(second.port, nodes[0].port)
+    nodes.wait_replicated()
+    nodes[0].kill()
+    first.kill()
+    wait_until(lambda: nodes[1].client.info("replication")["master_port"] == second.port, "Predis follows the failover")
+    wait_caught_up(nodes[1], second)
+
+
+def test_an_operator_may_name_a_redis_that_the_sentinels_do_not_know(lab, standalone):
+    first, second, other = (Server(lab, "redis") for _ in range(3))
+    follow(second, first)
+    sentinels = Sentinels(lab, "redis", first.port)
+    follow(standalone, first)
+    sentinels.wait_for_replicas(second.port, standalone.port)
+    follow(standalone, other)
+    for client in sentinels.clients:
+        client.sentinel_reset("mymaster")
+    sentinels.wait_for_replicas(second.port)
+    sentinels.clients[0].sentinel_failover("mymaster")
+    wait_until(
+        lambda: all(one.sentinel_master("mymaster")["port"] == second.port for one in sentinels.clients), "the failover ends"
+    )
+    assert_stays(lambda: standalone.client.info("replication")["master_port"] == other.port, "Predis follows that Redis", 2)
+
+
+def test_the_script_refuses_a_cutover_that_could_lose_writes(lab):
+    primary, replica = Server(lab, "redis"), Server(lab, "redis")
+    nodes = lab.cluster(mode="standalone")
+    follow(replica, primary)
+    follow(nodes[0], primary)
+    assert not run_cutover(replica, nodes[0])
+    with Connection(primary.port) as subscriber:
+        subscriber("SUBSCRIBE news")
+        assert run_cutover(primary, nodes[1])
+        assert subscriber.is_closed()
+
+    assert not run_cutover(nodes[0], primary)
+    follow(primary, nodes[1])
+    assert not any(run_cutover(node, primary) for node in nodes)
+    assert nodes[0].client.set("key", 1)
+    follow(primary, nodes[0])
+    assert run_cutover(nodes[0], primary)
+    assert primary.client.incr("key") == 2
+
+    follow(nodes[0], primary)
+    assert run_cutover(primary, nodes[0])
+    assert nodes[0].client.incr("key") == 3
+
+
+def test_clients_learn_that_a_redis_has_become_the_primary(lab):
+    source, port = Server(lab, "redis"), lab.port()
+    node = lab.standalone("--sentinel-port", port)
+    events = redis.Redis("127.0.0.1", port, decode_responses=True).pubsub(ignore_subscribe_messages=True)
+    events.subscribe("+slave")
+    with Connection(node.port) as application:
+        assert application("SET key 1") == "OK"
+        assert node.client.replicaof("127.0.0.1", source.port)
+        message = wait_until(events.get_message, "the event arrives")["data"]
+        assert message == f"slave 127.0.0.1:{node.port} 127.0.0.1 {node.port} @ mymaster 127.0.0.1 {source.port}"
+        wait_until(application.is_closed, "the application is disconnected")
+
+
+def test_the_pid_file_of_a_running_redis_is_left_alone(lab):
+    pidfile = lab.directory / "redis.pid"
+    source = Server(lab, "redis", "--pidfile", pidfile)
+    lab.standalone("--pidfile", pidfile).stop()
+    assert int(pidfile.read_text()) == source.process.pid
+
+
 @BOTH
 @pytest.mark.slow
 def test_the_move_and_the_way_back(lab, flavor):
@@ -95,10 +180,7 @@ def test_the_move_and_the_way_back(lab, flavor):
 
     def cut_over(old, new):
         login = f"--tls --cacert {certificates.ca} --cert {certificates.certificate} --key {certificates.key} --user admin"
-        variables = {"OLD": f"-p {old.port} {login}", "NEW": f"-p {new.port} {login}", "REDISCLI_AUTH": "secret"}
-        subprocess.run(
-            ["sh", "-c", CUTOVER.replace("redis-cli", str(tool(flavor, "cli")))], env=os.environ | variables, check=True
-        )
+        assert run_cutover(old, new, flavor, login)
 
     first = start_redis("first")
     follows_first = f"replicaof 127.0.0.1 {first.port}"
@@ -174,7 +256,6 @@ def test_the_move_and_the_way_back(lab, flavor):
     with shop.writing() as later:
         second.client.replicaof("127.0.0.1", primary.port)
         wait_linked(second)
-        second.client.config_set("min-replicas-to-write", 0)
         cut_over(primary, second)
         primary.client.replicaof("127.0.0.1", second.port)
     assert_nothing_lost(later, second)

@@ -25,6 +25,8 @@ const LAYOUT_MARKER: &str = "saves-rdb";
 pub(super) struct Import {
     rdb: RdbPath,
     source: Source,
+    /// Whether it restores keys that a Predis has taken from its clients, so that the server counts as cut over from any Redis.
+    pub(super) restores_cutover: bool,
 }
 
 enum Source {
@@ -130,17 +132,14 @@ impl Import {
         {
             return Err(error).context("cannot write to the data directory");
         }
-        Ok(Some(Import { rdb, source }))
-    }
-
-    /// Returns true if the keys were saved by a server that had been cut over from a Redis.
-    pub(super) async fn restores_cutover(&self) -> bool {
-        matches!(self.source, Source::RdbFile) && rdb::is_from_after_cutover(&self.rdb).await
+        let is_restore = stored.rdb == FileState::Foreign && matches!(source, Source::RdbFile);
+        let restores_cutover = is_restore && rdb::has_own_keys(&rdb).await;
+        Ok(Some(Import { rdb, source, restores_cutover }))
     }
 
     /// Loads the keys into a node that is ready.
     pub(super) async fn run(self, status: &Status, settings: &Settings) -> Result<()> {
-        let Import { rdb, source } = self;
+        let Import { rdb, source, .. } = self;
         let running = status.running().context("the node has stopped serving")?;
         let storage = &running.serving.storage;
         rdb::wait_until_primary(storage).await;

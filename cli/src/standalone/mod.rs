@@ -202,9 +202,7 @@ async fn boot(settings: &mut Settings, process: &mut Process) -> Result<Result<B
     let mut config = node_config(settings, &io, storage).await?;
     let import = Import::prepare(settings, &io).await.map_err(Failure::failed)?;
     settings.server.is_loading = import.is_some();
-    if let Some(import) = &import {
-        settings.server.restores_cutover = import.restores_cutover().await;
-    }
+    settings.server.restores_cutover = import.as_ref().is_some_and(|import| import.restores_cutover);
     check_replicaof(settings, &io).await?;
     config.access = settings.access.clone();
     config.standalone = Some(settings.server.clone());

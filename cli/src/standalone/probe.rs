@@ -1,7 +1,7 @@
 //! Asks an address in `--join` for the gRPC address of its node.
 //!
-//! The question is put in three ways, because CONFIG may be renamed, and the user that Redis recommends for replicas may run only
-//! REPLCONF. A password is sent only after the other side has replied NOAUTH.
+//! The user that Redis recommends for replicas may run only REPLCONF. For other users, and for nodes of earlier releases, the question
+//! is put again with CONFIG and INFO. A password is sent only after the other side has replied NOAUTH.
 
 use super::settings::Settings;
 use crate::server::bind;
@@ -136,13 +136,25 @@ impl Prober {
 }
 
 async fn ask(seed: &str, tls: Option<&Tls>, login: Option<&[Bytes]>) -> Result<Probe, NoReply> {
+    match ask_with(seed, tls, login, &format!("REPLCONF GET {PARAMETER}")).await {
+        Ok(Probe::Rejected(_) | Probe::Unavailable(_)) => {
+            ask_with(seed, tls, login, &format!("CONFIG GET {PARAMETER}\r\nINFO server")).await
+        }
+        result => result,
+    }
+}
+
+async fn ask_with(
+    seed: &str,
+    tls: Option<&Tls>,
+    login: Option<&[Bytes]>,
+    queries: &str,
+) -> Result<Probe, NoReply> {
     let mut request = BytesMut::new();
     if let Some(login) = login {
         predis_resp::encode_command(login, &mut request);
     }
-    let queries =
-        format!("PING\r\nCONFIG GET {PARAMETER}\r\nINFO server\r\nREPLCONF GET {PARAMETER}\r\nQUIT\r\n");
-    request.extend_from_slice(queries.as_bytes());
+    request.extend_from_slice(format!("PING\r\n{queries}\r\nQUIT\r\n").as_bytes());
     let exchanged = timeout(REQUEST_TIMEOUT, exchange(seed, tls, &request)).await;
     match exchanged.unwrap_or_else(|_| Err("timed out".to_owned())) {
         Ok(replies) if replies.starts_with(['+', '-']) => Ok(interpret(&replies)),
@@ -181,8 +193,7 @@ fn interpret(replies: &str) -> Probe {
     let in_pair = replies.lines().skip_while(|line| *line != PARAMETER).nth(2);
     let admin = in_pair.or_else(|| replies.lines().find_map(|line| line.strip_prefix(INFO_FIELD)));
     let is_harmless = |error: &&str| {
-        error.starts_with("ERR Unrecognized REPLCONF")
-            || admin.is_some() && (error.starts_with("NOPERM") || error.starts_with("ERR unknown command"))
+        admin.is_some() && (error.starts_with("NOPERM") || error.starts_with("ERR unknown command"))
     };
     let mut errors = replies.lines().filter_map(|line| line.strip_prefix('-'));
     let rejected = |reason: &str| Probe::Rejected(reason.to_owned());
@@ -221,7 +232,7 @@ mod tests {
         assert_eq!(interpret(&found.replace("+PONG", "-NOPERM no")), Probe::Found("a:1".to_owned()));
         assert!(matches!(interpret("-CLUSTERDOWN\r\n"), Probe::Unavailable(_)));
         for (replies, cause) in [
-            ("+PONG\r\n*0\r\n-ERR Unrecognized REPLCONF option: GET\r\n+OK\r\n", "predis ctl import"),
+            ("+PONG\r\n*0\r\n+OK\r\n", "predis ctl import"),
             ("-WRONGPASS no\r\n-NOAUTH no\r\n", "password differs"),
             ("-DENIED Redis is running in protected mode\r\n", "protected mode"),
         ] {

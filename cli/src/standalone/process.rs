@@ -123,6 +123,10 @@ impl Process {
     /// of the same instance does not replace the file.
     pub(super) fn write_pidfile(&mut self, conf: &RedisConf) {
         let Some(path) = &conf.pidfile else { return };
+        if names_running_redis(path) {
+            tracing::warn!(file = %path.display(), "leaving the pid file to the Redis that it names: set another pidfile");
+            return;
+        }
         match fs::write(path, format!("{}\n", std::process::id())) {
             Ok(()) => self.pidfile = Some(path.clone()),
             Err(error) => tracing::warn!(file = %path.display(), %error, "cannot write the pid file"),
@@ -170,6 +174,13 @@ impl Drop for Process {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+/// Returns true if a pid file is in use by a Redis or Valkey, whose configuration file was probably copied.
+fn names_running_redis(pidfile: &Path) -> bool {
+    let pid = fs::read_to_string(pidfile).ok().and_then(|text| text.trim().parse::<u32>().ok());
+    let program = pid.and_then(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
+    program.is_some_and(|program| matches!(program.trim(), "redis-server" | "valkey-server"))
 }
 
 /// Changes the working directory, and creates it if only its last component is missing. A missing parent suggests a wrong path

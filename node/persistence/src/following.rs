@@ -5,8 +5,8 @@
 //!                                                      '  ^                            |
 //!                         a Sentinel's REPLICAOF ------'  '---an operator's REPLICAOF--'
 //! ```
-//! A full sync replaces all keys. So after the cutover, neither a file nor a Sentinel can start one. RDB files are marked
-//! too, so that this also holds for a server that is rebuilt from one.
+//! A full sync replaces all keys. So after the cutover, neither a file nor a Sentinel can start one. A restore of an RDB file
+//! with Predis's own keys counts as a cutover too.
 
 use predis_meta::{Action, ClusterState, FOLLOWING_VERSION};
 use predis_settings::{REPLICAOF, RedisPrimary};
@@ -23,6 +23,53 @@ const APPLIED_LINE: &str = "replicaof.line";
 
 /// The setting that exists while the keys may be a part of a snapshot. It has the epoch of the primary that loads it.
 const LOADING_EPOCH: &str = "replicaof.loading";
+
+/// The setting with the [`Sentinels`].
+const SENTINELS: &str = "replicaof.sentinels";
+
+/// The most Sentinels that are remembered. One that is new displaces the oldest.
+const MAX_SENTINELS: usize = 7;
+
+/// The Sentinels that monitor the Redis.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sentinels {
+    /// Their name for it.
+    pub name: String,
+    /// The Redis that the server followed when this was recorded. The record says nothing about any other.
+    pub followed: RedisPrimary,
+    /// The primary that they named then. It may be the same Redis under another host name.
+    pub primary: RedisPrimary,
+    /// Their addresses, oldest first.
+    pub addresses: Vec<RedisPrimary>,
+}
+
+impl Sentinels {
+    /// Returns those that the metadata has.
+    pub fn recorded(state: &ClusterState) -> Option<Sentinels> {
+        let words: Vec<&str> = state.config().get(SENTINELS)?.split(' ').collect();
+        let (name, addresses) = words.split_first()?;
+        let addresses = addresses.as_chunks().0.iter();
+        let mut addresses = addresses.filter_map(|[host, port]| RedisPrimary::parse(host, port).ok()?);
+        Some(Sentinels {
+            name: (*name).to_owned(),
+            followed: addresses.next()?,
+            primary: addresses.next()?,
+            addresses: addresses.collect(),
+        })
+    }
+
+    /// Returns the change that records `wanted`, or `None` if the metadata has that already.
+    pub fn action_to_record(state: &ClusterState, wanted: Option<&Sentinels>) -> Option<Action> {
+        let value = wanted.map(|Sentinels { name, followed, primary, addresses }| {
+            let newest = &addresses[addresses.len().saturating_sub(MAX_SENTINELS)..];
+            [followed, primary]
+                .into_iter()
+                .chain(newest)
+                .fold(name.clone(), |text, next| format!("{text} {next}"))
+        });
+        (state.config().get(SENTINELS) != value.as_ref()).then(|| state.plan_config_change(SENTINELS, value))
+    }
+}
 
 /// Returns the Redis that the default tenant follows, if there is one.
 pub fn followed(state: &ClusterState) -> Option<RedisPrimary> {

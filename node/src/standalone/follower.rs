@@ -7,7 +7,7 @@
 //! The keys are replaced only by a snapshot that is known to be valid. A command that fails means that the keys differ from the
 //! Redis's, so it leads to a full sync. `snapshot_load.rs` keeps every node from serving a part of a snapshot.
 
-use super::snapshot_load;
+use super::{sentinel_watch, snapshot_load};
 use predis_cluster::NodeState;
 use predis_engine::{Caller, KeyspaceCommand, KeyspaceReply};
 use predis_persistence::following;
@@ -28,7 +28,7 @@ use predis_server::{
 use predis_shard::RdbContents;
 use predis_types::{Epoch, PartitionId, TenantId, lock};
 use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::time::sleep;
+use tokio::{sync::mpsc, time::sleep};
 
 /// The pause before reconnecting, as in Redis.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -44,6 +44,9 @@ const BUFFER_BYTES: usize = 32 << 20;
 
 /// The most commands that are applied under one lock, unless they belong to one transaction.
 const CHANGE_COMMANDS: usize = 256;
+
+/// The most announcements of Sentinels that wait to be read. Each Sentinel repeats its own every two seconds.
+const MAX_HELLOS: usize = 16;
 
 /// The name of the downloaded snapshot in the data directory.
 const SNAPSHOT_FILE: &str = "temp-replicaof.rdb";
@@ -88,8 +91,15 @@ pub(crate) async fn follow_redis(
         // After a failover of Redis, its new primary can continue the old one's stream.
         let epoch = task.epoch;
         let stream = previous.take().and_then(|(before, stream)| (before == epoch).then_some(stream));
-        let follower = Follower { node: &node, server: &server, standalone: &standalone, task, stream };
-        previous = follower.run().await.map(|stream| (epoch, stream));
+        let followed = task.primary.clone();
+        let (hellos, heard) = mpsc::channel(MAX_HELLOS);
+        let follower =
+            Follower { node: &node, server: &server, standalone: &standalone, task, stream, hellos };
+        previous = tokio::select! {
+            biased;
+            stream = follower.run() => stream.map(|stream| (epoch, stream)),
+            never = sentinel_watch::watch(&node, &standalone, &followed, heard) => match never {},
+        };
         *lock(&standalone.link) = LinkStatus::default();
         tracing::info!("stopped following the Redis");
     }
@@ -179,6 +189,8 @@ struct Follower<'a> {
     task: Task,
     /// `None` until a full sync has succeeded.
     stream: Option<Stream>,
+    /// Takes the announcements of the Redis's Sentinels.
+    hellos: mpsc::Sender<bytes::Bytes>,
 }
 
 impl Follower<'_> {
@@ -247,8 +259,9 @@ impl Follower<'_> {
         };
         let now_us = self.node.clock.mono_us();
         let offset = feed.offset();
+        let id = self.stream.as_ref().map(|stream| stream.position.id.clone());
         self.update(|status| {
-            *status = LinkStatus { phase: LinkPhase::Up, offset, active_us: Some(now_us), error: None }
+            *status = LinkStatus { phase: LinkPhase::Up, id, offset, active_us: Some(now_us), error: None }
         });
         loop {
             feed.confirm();
@@ -357,6 +370,9 @@ impl Follower<'_> {
             match step {
                 Step::Keys(database, args) => writes.push((database, args)),
                 Step::Publish { is_sharded, channel, message } => {
+                    if channel == sentinel_watch::HELLO_CHANNEL {
+                        let _ = self.hellos.try_send(message.clone());
+                    }
                     messages.push((is_sharded, [channel, message]))
                 }
                 Step::Function(args) => {

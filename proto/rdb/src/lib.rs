@@ -41,4 +41,4 @@ pub use object::{Consumer, Group, HashField, Object, Pending, Stream};
 pub use payload::{dump, dump_for, dump_functions, undump, undump_functions, undump_noting, undump_pieces};
 pub use pieces::{Piece, PieceSize};
 pub use write::{Encoder, HashEncoding, NODE_BYTES, NODE_ENTRIES};
-pub use write_file::{Checksum, Shape};
+pub use write_file::{Checksum, Shape, WRITER_FIELD};

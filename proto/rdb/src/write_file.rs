@@ -14,6 +14,9 @@ use crc::{Digest, Table};
 /// The auxiliary field that marks a file which Predis wrote for Valkey. Most such files have the signature of Redis.
 const VALKEY_DIALECT_FIELD: &str = "predis-valkey";
 
+/// The auxiliary field that every file of Predis has near its start. Its value is the release.
+pub const WRITER_FIELD: &str = "predis-ver";
+
 impl Dialect {
     /// Returns the dialect of a file's writer, if an auxiliary field of this name reveals it.
     pub fn of_field(name: &[u8]) -> Option<Dialect> {
@@ -60,7 +63,7 @@ impl Encoder {
     /// Appends when the file was written and by which program, and the dialect that it is meant for.
     pub fn origin(&mut self, dialect: Dialect, time_s: u64) {
         self.aux("ctime", time_s.to_string());
-        self.aux("predis-ver", env!("CARGO_PKG_VERSION"));
+        self.aux(WRITER_FIELD, env!("CARGO_PKG_VERSION"));
         if dialect == Dialect::Valkey {
             self.aux(VALKEY_DIALECT_FIELD, "1");
         }

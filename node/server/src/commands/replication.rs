@@ -11,7 +11,7 @@ use predis_settings::{ADMIN_ADDR, RedisPrimary};
 use predis_types::lock;
 
 /// The INFO fields that describe the link. A node that is not the primary takes them from the primary's INFO.
-const LINK_FIELDS: [&str; 7] = [
+const LINK_FIELDS: [&str; 8] = [
     "master_link_status",
     "master_last_io_seconds_ago",
     "master_sync_in_progress",
@@ -19,6 +19,7 @@ const LINK_FIELDS: [&str; 7] = [
     "slave_repl_offset",
     "master_link_down_since_seconds",
     "master_link_error",
+    "master_replid",
 ];
 
 /// Returns the Redis that the client's tenant follows, if there is one.
@@ -34,6 +35,15 @@ pub(super) fn replicas_and_offset(request: &Request<'_>) -> (Vec<ReplicaSummary>
     feed.map(|feed| (feed.replicas(), Some(feed.offset()))).unwrap_or_default()
 }
 
+/// Returns the ID of this node's stream for Redis replicas, if it is the primary. The stream of another node lacks the latest writes,
+/// so a replica that has reached its end may not take over.
+pub(super) fn own_replication_id(request: &Request<'_>) -> Option<String> {
+    let context = &request.server.context;
+    let primary = context.topology.load().primary(request.session.colocated_partition()?);
+    let feed = request.server.redis_replicas.feed(request.session.tenant())?;
+    (primary == Some(context.node())).then(|| feed.id.clone())
+}
+
 /// Returns the names and values of the fields that describe the link. `primary_info` is the INFO of the partition's primary, if
 /// that is another node.
 pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> Vec<(&'static str, String)> {
@@ -43,7 +53,7 @@ pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> 
         return LINK_FIELDS.into_iter().filter_map(|name| Some((name, find(name)?.to_owned()))).collect();
     }
     let status = context.standalone.as_ref().map(|standalone| lock(&standalone.link).clone());
-    let LinkStatus { phase, offset, active_us, error } = status.unwrap_or_default();
+    let LinkStatus { phase, id, offset, active_us, error } = status.unwrap_or_default();
     let is_up = phase == LinkPhase::Up;
     let idle_s = active_us
         .map_or(-1, |active_us| (context.clock.mono_us().saturating_sub(active_us) / 1_000_000) as i64);
@@ -55,6 +65,7 @@ pub(super) fn link_fields(request: &Request<'_>, primary_info: Option<&str>) -> 
         Some(offset.to_string()),
         (!is_up).then(|| idle_s.to_string()),
         error.filter(|_| request.has_cluster_scope()).map(|error| error.replace(['\r', '\n'], " ")),
+        id,
     ];
     LINK_FIELDS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?))).collect()
 }

@@ -14,7 +14,7 @@ pub struct StandaloneConfig {
     pub read_only: BTreeMap<String, String>,
     /// Whether the node starts with an import, which [`super::StandaloneSaving::set_importing`] ends.
     pub is_loading: bool,
-    /// Whether that import restores keys from after a cutover, which `replicaof` must not replace.
+    /// Whether that import restores Predis's own keys, which `replicaof` must not replace.
     pub restores_cutover: bool,
     /// The name of the RDB file.
     pub dbfilename: String,

@@ -83,7 +83,7 @@ pub struct Standalone {
     cluster_settings: BTreeMap<&'static str, String>,
     /// The Redis that the node was told to follow at its start.
     replicaof: Option<RedisPrimary>,
-    /// Whether it has started from an RDB file that was written after a cutover.
+    /// Whether it has started from an RDB file with Predis's own keys.
     restores_cutover: bool,
     /// The state of the link to the Redis that the node follows.
     pub link: Mutex<redis_primary::LinkStatus>,

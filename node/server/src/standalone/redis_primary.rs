@@ -112,6 +112,8 @@ pub enum LinkPhase {
 pub struct LinkStatus {
     /// How far it has come.
     pub phase: LinkPhase,
+    /// The Redis's replication ID. `None` if the link has never been up.
+    pub id: Option<String>,
     /// The Redis's offset up to which its commands have been applied.
     pub offset: u64,
     /// When the last command arrived, in microseconds of the monotonic clock. `None` if the link has never been up.

@@ -18,10 +18,14 @@ use predis_settings::{BindAddress, Password, RedisPrimary, ReplicaRole};
 use predis_types::{NodeId, TenantId, TokenDigest, lock};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 /// The channel on which clients expect to hear of a new primary.
 const SWITCH_CHANNEL: &[u8] = b"+switch-master";
+
+/// The channel on which Sentinel then announces the old primary as a replica. node-redis notices a failover only by that.
+const REPLICA_CHANNEL: &[u8] = b"+slave";
 
 /// The user name of the clients of `sentinel-port`. It is not valid for a real user.
 pub(crate) const SENTINEL_USER: &str = "<sentinel>";
@@ -288,13 +292,43 @@ impl Server {
         names.extend(standalone.settings().sentinel_names.iter().cloned().map(Bytes::from));
         // An application's own patterns on the client port must not receive these messages.
         for (tenant, includes_patterns) in [(sentinel.identity.tenant, true), (TenantId::default(), false)] {
-            self.context.channels.notify_each(tenant, SWITCH_CHANNEL, includes_patterns, |session| {
-                let addresses = MemberAddresses::new(self, standalone, session);
-                let Some((_, to)) = addresses.primary(self) else { return Vec::new() };
-                let from = addresses.of_primary(&old).unwrap_or_else(|| to.clone());
-                let change = format!(" {} {} {} {}", from.host, from.port, to.host, to.port);
-                names.iter().map(|name| [name, change.as_bytes()].concat().into()).collect()
-            });
+            for channel in [SWITCH_CHANNEL, REPLICA_CHANNEL] {
+                self.context.channels.notify_each(tenant, channel, includes_patterns, |session| {
+                    let addresses = MemberAddresses::new(self, standalone, session);
+                    let Some((_, to)) = addresses.primary(self) else { return Vec::new() };
+                    let from = addresses.of_primary(&old).unwrap_or_else(|| to.clone());
+                    names.iter().map(|name| event(channel, name, &from, &to)).collect()
+                });
+            }
+        }
+        // As Sentinel would, this closes the clients of a primary that has become read-only, so that they look for the new one.
+        if matches!((old, new), (Primary::Member(_), Primary::Redis(_)))
+            && standalone.settings().sentinel_port != 0
+        {
+            let is_application = |session: &&Arc<Session>| {
+                session.listener == ListenerKind::Proxy
+                    && !session.is_on_sentinel_port
+                    && session.client_type() != "replica"
+            };
+            for session in self.clients.all().iter().filter(is_application) {
+                // The client that has sent REPLICAOF gets its reply first.
+                if session.is_changing_metadata.load(Relaxed) {
+                    session.close_after_replies()
+                } else {
+                    session.kill()
+                }
+            }
         }
     }
+}
+
+/// Returns the message on `channel` for a change of the primary that clients call `name`.
+fn event(channel: &[u8], name: &[u8], from: &Endpoint, to: &Endpoint) -> Bytes {
+    let [from_words, to_words] = [from, to].map(|at| format!(" {} {}", at.host, at.port));
+    let (before, after) = if channel == SWITCH_CHANNEL {
+        (String::new(), from_words + &to_words)
+    } else {
+        (format!("slave {}:{}{from_words} @ ", from.host, from.port), to_words)
+    };
+    [before.as_bytes(), name, after.as_bytes()].concat().into()
 }

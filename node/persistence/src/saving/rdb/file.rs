@@ -14,8 +14,8 @@ pub fn node_field_value(cluster: ClusterId, node: NodeId) -> String {
     format!("{cluster}/{node}/")
 }
 
-/// The field that marks the files of a server that has been cut over from a Redis.
-pub(super) const CUTOVER_FIELD: &str = "predis-cutover";
+/// The field that marks the files of a server that follows a Redis.
+pub(super) const FOLLOWING_FIELD: &str = "predis-following";
 
 /// Other tasks run after the checksum has taken in this many bytes of one string, which may have hundreds of megabytes.
 const CHECKSUM_STEP_BYTES: usize = 1 << 20;
@@ -46,8 +46,8 @@ impl RdbFile {
         if matches!(reader, ExportReader::Disk) {
             header.aux("predis-node", node_field_value(serving.cluster, serving.node()));
         }
-        if following::is_cut_over(&serving.meta.published().state) {
-            header.aux(CUTOVER_FIELD, "1");
+        if following::followed(&serving.meta.published().state).is_some() {
+            header.aux(FOLLOWING_FIELD, "1");
         }
         libraries.values().for_each(|code| header.library(code.as_bytes()));
         RdbFile {

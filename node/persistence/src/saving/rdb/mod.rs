@@ -21,7 +21,7 @@ pub use file::{RdbFile, node_field_value};
 pub use import::{
     IMPORT_MARKER, Verified, adopt, begin_import, end_import, replace_keys, verify, wait_until_primary,
 };
-pub use record::{FileState, inspect, is_from_after_cutover, is_recorded};
+pub use record::{FileState, has_own_keys, inspect, is_recorded};
 
 pub(super) use read::RdbReader;
 pub(super) use record::{Fingerprint, Record};

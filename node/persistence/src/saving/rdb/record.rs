@@ -2,10 +2,10 @@
 //!
 //! Files are compared by their contents, because copying changes their times.
 
-use super::{RdbPath, file::CUTOVER_FIELD};
+use super::{RdbPath, file::FOLLOWING_FIELD};
 use crate::saving::files::Index;
 use predis_io::{Directory, Pending, directory::if_found};
-use predis_rdb::aof::has_rdb_signature;
+use predis_rdb::{WRITER_FIELD, aof::has_rdb_signature};
 use predis_types::PartitionId;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -73,11 +73,11 @@ pub fn is_recorded(data_directory: &dyn Directory) -> Pending<'_, bool> {
     Box::pin(async move { Index::read(data_directory).await.is_ok_and(|index| index.rdb.is_some()) })
 }
 
-/// Returns true if a server has written this file after its cutover from a Redis.
-pub fn is_from_after_cutover(file: &RdbPath) -> Pending<'_, bool> {
+/// Returns true if Predis has written this file, and its keys were no copy of those of a Redis.
+pub fn has_own_keys(file: &RdbPath) -> Pending<'_, bool> {
     Box::pin(async move {
         let head = file.directory.read(&file.name, 0, HEAD_BYTES).await;
-        head.is_ok_and(|head| contains(&head, CUTOVER_FIELD))
+        head.is_ok_and(|head| contains(&head, WRITER_FIELD) && !contains(&head, FOLLOWING_FIELD))
     })
 }
 

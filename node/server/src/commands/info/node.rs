@@ -109,6 +109,9 @@ pub(super) fn replication(request: &Request<'_>, others: &OtherNodes, fields: &m
         fields.put("slave_read_only", 0);
     } else {
         fields.put("role", "master");
+        if let Some(id) = replication::own_replication_id(request) {
+            fields.put("master_replid", id);
+        }
     }
     let (redis_replicas, feed_offset) = replication::replicas_and_offset(request);
     fields.put("connected_slaves", engine.replication.replica_count() + redis_replicas.len());
