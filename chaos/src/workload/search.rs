@@ -1,4 +1,4 @@
-//! A client that changes JSON documents, and after each change compares a search with the stored keys.
+//! A client that changes JSON documents, and after each change compares a search or an aggregation with the stored keys.
 //!
 //! It is their only writer, but a write without a reply may still take effect later. So it reads the keys before and after the
 //! search, and reports the search only if they have not changed.
@@ -21,6 +21,9 @@ const DOCUMENTS: u64 = 24;
 /// The search finds the documents whose number is positive. It returns no fields, so its reply comes from the index.
 const SEARCH: [&str; 7] = ["FT.SEARCH", INDEX, "@n:[(0 +inf]", "NOCONTENT", "LIMIT", "0", "100"];
 
+/// The aggregation finds the same ones. Each of its rows is the name `__key` and a key.
+const AGGREGATE: [&str; 6] = ["FT.AGGREGATE", INDEX, "@n:[(0 +inf]", "LOAD", "1", "__key"];
+
 fn key(number: u64) -> String {
     format!("document:{number:02}")
 }
@@ -38,15 +41,17 @@ pub(super) async fn run(who: u64, mut session: Session, seed: u64, oracle: Arc<M
             _ => &["JSON.SET", &key, "$", &document],
         };
         session.request(&key, write).await;
-        compare(who, &mut session, &oracle).await;
+        let query: &[&str] = if number.ends_with(['0', '1', '2']) { &AGGREGATE } else { &SEARCH };
+        compare(who, &mut session, query, &oracle).await;
     }
-    read_back(&oracle, [INDEX], async |_: &str| compare(who, &mut session, &oracle).await.is_some()).await;
+    read_back(&oracle, [INDEX], async |_: &str| compare(who, &mut session, &SEARCH, &oracle).await.is_some())
+        .await;
 }
 
 /// Reports one search. Returns `None` if that was not possible.
-async fn compare(who: u64, session: &mut Session, oracle: &Mutex<Oracle>) -> Option<()> {
+async fn compare(who: u64, session: &mut Session, query: &[&str], oracle: &Mutex<Oracle>) -> Option<()> {
     let before = read_numbers(session).await?;
-    let Response::Reply(Reply::Array(reply)) = session.request(INDEX, &SEARCH).await else {
+    let Response::Reply(Reply::Array(reply)) = session.request(INDEX, query).await else {
         let create = ["FT.CREATE", INDEX, "ON", "JSON", "SCHEMA", "$.n", "AS", "n", "NUMERIC"];
         session.request(INDEX, &create).await;
         return None;
@@ -54,7 +59,11 @@ async fn compare(who: u64, session: &mut Session, oracle: &Mutex<Oracle>) -> Opt
     let numbers = read_numbers(session).await.filter(|after| *after == before)?;
     let stored =
         (0..).zip(numbers).filter(|(_, number)| *number > Some(0)).map(|(number, _)| key(number)).collect();
-    let found = reply.iter().filter_map(text).collect();
+    let key_of = |result| match result {
+        Reply::Array(row) => row.last().and_then(text),
+        key => text(&key),
+    };
+    let found = reply.into_iter().filter_map(key_of).collect();
     lock(oracle).observe(who, Observed::Searched { found, stored });
     Some(())
 }

@@ -148,7 +148,13 @@ impl AppendOnlyFiles {
         let Replay { keyspace, contents, commands, progress, on_progress, .. } = replay;
         let keys = keyspace.key_count();
         let write = || {
-            let mut output = Output::begin(out, contents.origin, now_ms, &contents.libraries.sources())?;
+            let mut output = Output::begin(
+                out,
+                contents.origin,
+                now_ms,
+                &contents.libraries.sources(),
+                &contents.indexes.0,
+            )?;
             output.add(keyspace, || on_progress(progress))?;
             output.finish()
         };
@@ -235,6 +241,10 @@ impl Replay<'_> {
                 )
             }),
             Step::Function(args) => self.contents.libraries.apply(&args),
+            Step::Index(change) => {
+                self.contents.change_indexes(change);
+                Ok(())
+            }
             Step::Publish { .. } => Ok(()),
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::{Key, database_of, deadlines::option};
 use bytes::Bytes;
+use predis_rdb::IndexChange;
 use predis_resp::{lookup, parse_integer};
 use predis_types::{Database, Slot, key_slot};
 
@@ -39,6 +40,7 @@ pub(crate) enum Plan {
     Load(Bytes),
     /// A FUNCTION subcommand other than LOAD.
     Function,
+    Index(IndexChange),
     Steps(Vec<Step>),
     /// A script that is replicated verbatim instead of by its effects, as Redis 4 does.
     Script(Database),
@@ -51,6 +53,9 @@ pub(crate) enum Plan {
 /// Plans a command that the source executed in the database `selected`.
 pub(crate) fn plan(selected: i64, args: &[Bytes]) -> Plan {
     let Some((name, rest)) = args.split_first() else { return Plan::Nothing };
+    if let Some(change) = IndexChange::of_command(args) {
+        return Plan::Index(change);
+    }
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
     match (name.as_str(), rest) {
         // An import ends at an offset that the source reported, which is never inside a transaction.

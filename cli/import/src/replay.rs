@@ -138,7 +138,8 @@ impl<'a> Replay<'a> {
             }
             Plan::Load(code) => sink.load(code).await?,
             // Every primary of a cluster gets the same FUNCTION commands, and a second DELETE would fail.
-            Plan::Function if index > 0 => {}
+            Plan::Function | Plan::Index(_) if index > 0 => {}
+            Plan::Index(change) => sink.change_indexes(&change).await?,
             Plan::Function => {
                 sink.write(Database::FIRST, args, || "a FUNCTION command".to_owned()).await?;
             }

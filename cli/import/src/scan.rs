@@ -108,6 +108,9 @@ impl Scan<'_> {
         self.read_keys = 0;
         self.total_keys = total_keys(&moments).values().sum();
         self.copy_libraries(&mut primaries.all[0].link).await?;
+        if self.pass == 1 {
+            self.note_indexes(&mut primaries.all[0].link).await?;
+        }
         for (primary, moment) in primaries.all.iter_mut().zip(&moments) {
             if moment.has_further_databases {
                 self.sink.skip(format!("the keys in databases {} and above", Database::COUNT));
@@ -132,6 +135,23 @@ impl Scan<'_> {
             }
         }
         Ok(lost.is_empty())
+    }
+
+    /// Only a snapshot has the definitions of search indexes.
+    async fn note_indexes(&self, link: &mut Link) -> Result<()> {
+        let (Reply::Array(names) | Reply::Set(names)) = link.ask(&["FT._LIST"]).await? else { return Ok(()) };
+        let names = names.into_iter().filter_map(|name| match name {
+            Reply::Bulk(name) => Some(name.escape_ascii().to_string()),
+            Reply::Simple(name) => Some(name.escape_debug().to_string()),
+            _ => None,
+        });
+        if let names @ [_, ..] = &names.collect::<Vec<_>>()[..] {
+            self.sink.note(format!(
+                "create these search indexes yourself, because a scan does not import them: {}",
+                names.join(", ")
+            ));
+        }
+        Ok(())
     }
 
     async fn copy_libraries(&mut self, link: &mut Link) -> Result<()> {

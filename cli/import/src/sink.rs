@@ -10,7 +10,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use predis_client::{AddressMap, CallError, Client, Config, Reply, WriteEpochs};
-use predis_rdb::{Object, Piece, PieceSize};
+use predis_rdb::{IndexChange, Object, Piece, PieceSize};
 use predis_types::{Database, Epoch, PartitionId, key_slot};
 use std::{
     cell::{Cell, Ref, RefCell},
@@ -359,6 +359,24 @@ impl Sink {
         let taken =
             self.write(Database::FIRST, &args, || format!("library \"{}\"", head.escape_ascii())).await?;
         self.report.borrow_mut().libraries += u64::from(taken && self.libraries.borrow_mut().insert(head));
+        Ok(())
+    }
+
+    /// Changes the search indexes. An index that the cluster rejects is noted, and is no failure, because it has no data of its own.
+    pub(crate) async fn change_indexes(&self, change: &IndexChange) -> Result<()> {
+        if let IndexChange::Omit(what) = change {
+            self.note(format!("not imported: {what}"));
+        }
+        let Some(args) = change.to_command() else { return Ok(()) };
+        let line = match self.writer(Database::FIRST).await?.call_raw(&args, CALL_LIMIT).await {
+            Ok(Reply::Error(line)) => line,
+            result => return result.map(drop).context("cannot change a search index of the cluster"),
+        };
+        let [command, name] = [&args[0], &args[1]].map(|arg| arg.escape_ascii());
+        self.note(format!(
+            "{command} of the search index \"{name}\" was not imported: {}",
+            line.trim_start_matches("ERR ")
+        ));
         Ok(())
     }
 

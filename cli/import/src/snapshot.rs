@@ -306,6 +306,11 @@ async fn write_all(Verified { file, piece_size, .. }: &Verified<'_>, sink: &Sink
         }
         match batch.other {
             Some(Record::Library(code)) => sink.load(code.into()).await?,
+            Some(Record::Indexes(changes)) => {
+                for change in changes {
+                    sink.change_indexes(&change).await?;
+                }
+            }
             Some(other) => copied.other(other, sink),
             None => {}
         }

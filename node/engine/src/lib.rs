@@ -111,7 +111,7 @@ pub struct Engine {
     /// Creates, promotes and drops the replicas on this node.
     pub replicas: Replicas,
     /// The search indexes.
-    pub indexes: Indexes,
+    pub indexes: Arc<Indexes>,
     /// Executes clients' commands.
     pub executor: Executor,
     /// Reads whole partitions for backups and snapshots.
@@ -180,16 +180,18 @@ impl Engine {
             switchover,
             previous.map(|previous| &previous.replicas),
         );
+        let indexes = Arc::new(Indexes::new(partitions.clone(), memory.clone()));
         Engine {
             executor: Executor::new(
                 partitions.clone(),
                 replication.clone(),
                 memory.clone(),
                 replicas.retained_reads.clone(),
+                indexes.clone(),
                 switchover.hold_us,
             ),
             replicas,
-            indexes: Indexes::new(partitions.clone(), memory.clone()),
+            indexes,
             tiers: Tiers::new(memory.clone(), previous.map(|previous| &previous.tiers)),
             backup: Backup::new(partitions.clone(), &replication),
             exports: Exports { partitions: partitions.clone(), memory: memory.clone() },

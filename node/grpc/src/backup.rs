@@ -29,7 +29,6 @@ use predis_proto::admin::{
 };
 use predis_resp::Protocol;
 use predis_script::Library;
-use predis_search::Schema;
 use predis_shard::{PageEntry, PieceError, Value};
 use predis_types::{PartitionId, TenantId, key_slot, limits::MAX_BULK_BYTES};
 use std::sync::Arc;
@@ -347,9 +346,9 @@ impl backup_server::Backup for Backup {
         let ReadIndexesRequest { token, tenant } = request.into_inner();
         self.check_token(&permit, false, token).await?;
         let state = self.admin.shared.meta.published().state;
-        let own = state.indexes().filter(|(owner, ..)| owner.0 == tenant);
+        let own = state.indexes_of(TenantId(tenant));
         let indexes =
-            own.map(|(_, name, definition)| SearchIndex { name: name.into(), definition: definition.into() });
+            own.map(|(name, definition)| SearchIndex { name: name.into(), definition: definition.into() });
         Ok(Response::new(ReadIndexesReply { indexes: indexes.collect() }))
     }
 
@@ -362,11 +361,15 @@ impl backup_server::Backup for Backup {
         self.check_token(&permit, true, token).await?;
         let tenant = TenantId(tenant);
         let SearchIndex { name, definition } = index.unwrap_or_default();
-        Schema::parse(&definition).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        predis_search::validate_definition(&definition)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let change = |state: &ClusterState, _| {
             if !replace && state.index(tenant, &name).is_some_and(|current| current != definition) {
                 return Err(Status::already_exists("it already exists with another definition"));
             }
+            state
+                .ensure_search(predis_search::is_extended(&definition))
+                .map_err(Status::failed_precondition)?;
             Ok(state.plan_index_change(tenant, &name, Some(definition.clone())))
         };
         self.admin.change(&permit, change).await.map(|_| Response::new(WriteIndexReply {}))

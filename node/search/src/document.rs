@@ -2,6 +2,7 @@
 
 use crate::args::number;
 use crate::error::{Error, excerpt};
+use crate::geo::{Point, parse_point};
 use crate::schema::{Field, FieldKind};
 use crate::vector::VectorOptions;
 use bytes::Bytes;
@@ -19,12 +20,13 @@ pub struct Document<'a> {
     pub version: u64,
 }
 
-/// The value of an indexed field. In JSON, a path may match several strings or numbers.
+/// The value of an indexed field. In JSON, a path may match several values.
 pub(crate) enum FieldValue<'a> {
     Missing,
     Strings(Vec<Cow<'a, [u8]>>),
     Numbers(Vec<f64>),
-    Vector(Vec<f32>),
+    Points(Vec<Point>),
+    Vectors(Vec<Vec<f32>>),
 }
 
 pub(crate) fn parse_path(text: &[u8]) -> Result<Path, Error> {
@@ -59,7 +61,8 @@ fn from_hash(kind: FieldKind, bytes: &[u8]) -> Result<FieldValue<'_>, String> {
     Ok(match kind {
         FieldKind::Text { .. } | FieldKind::Tag { .. } => FieldValue::Strings(vec![bytes.into()]),
         FieldKind::Numeric => FieldValue::Numbers(vec![to_number(bytes)?]),
-        FieldKind::Vector(options) => FieldValue::Vector(options.decode(bytes)?),
+        FieldKind::Geo => FieldValue::Points(vec![parse_point(bytes)?]),
+        FieldKind::Vector(options) => FieldValue::Vectors(vec![options.decode(bytes)?]),
     })
 }
 
@@ -74,7 +77,14 @@ fn from_json(kind: FieldKind, mut matches: Vec<Value<'_>>) -> Result<FieldValue<
     }
     let values = matches.iter().copied().filter(|value| value.kind() != Type::Null);
     Ok(match kind {
-        FieldKind::Vector(options) => FieldValue::Vector(to_vector(options, &matches)?),
+        FieldKind::Vector(options) if matches.iter().any(|value| value.kind() == Type::Array) => {
+            let vector = |array: Value<'_>| to_vector(options, array.children());
+            FieldValue::Vectors(values.map(vector).collect::<Result<_, _>>()?)
+        }
+        FieldKind::Vector(options) => FieldValue::Vectors(vec![to_vector(options, matches.iter().copied())?]),
+        FieldKind::Geo => FieldValue::Points(
+            values.map(|value| parse_point(&to_string(kind, value)?)).collect::<Result<_, _>>()?,
+        ),
         FieldKind::Numeric => {
             FieldValue::Numbers(values.map(|value| to_number(value.text)).collect::<Result<_, _>>()?)
         }
@@ -93,10 +103,10 @@ fn to_string(kind: FieldKind, value: Value<'_>) -> Result<Cow<'_, [u8]>, String>
     value.string().ok_or_else(|| format!("{} is not a string", excerpt(value.text)))
 }
 
-fn to_vector(options: VectorOptions, elements: &[Value<'_>]) -> Result<Vec<f32>, String> {
-    if elements.iter().any(|element| element.kind() == Type::Array) {
-        return Err("several vectors in one field are not supported".to_owned());
-    }
-    let numbers = elements.iter().map(|element| to_number(element.text).map(|number| options.round(number)));
+fn to_vector<'a>(
+    options: VectorOptions,
+    elements: impl Iterator<Item = Value<'a>>,
+) -> Result<Vec<f32>, String> {
+    let numbers = elements.map(|element| to_number(element.text).map(|number| options.element.round(number)));
     options.validate(numbers.collect::<Result<_, _>>()?)
 }

@@ -6,8 +6,8 @@ const MAX_EXCERPT_BYTES: usize = 64;
 /// Why an index cannot be defined, or a search has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The query is malformed.
-    #[error("ERR Syntax error at offset {offset} near '{near}': {problem}")]
+    /// The query is malformed. As in Redis, the text has no prefix, because clients test how it begins.
+    #[error("Syntax error at offset {offset} near '{near}': {problem}")]
     Syntax {
         /// The position in the query.
         offset: usize,
@@ -28,6 +28,9 @@ pub enum Error {
     /// The matching documents do not fit into one reply.
     #[error("ERR the results are too large for one reply: use LIMIT, RETURN or NOCONTENT")]
     TooLarge,
+    /// The rows or groups of an aggregation take more than this many bytes.
+    #[error("ERR the aggregation needs more than its limit of {} MiB: narrow the query, load fewer fields, or use LIMIT", .0 >> 20)]
+    AggregationTooLarge(usize),
 }
 
 impl Error {

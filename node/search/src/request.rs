@@ -3,7 +3,8 @@
 use crate::args::{Args, bad};
 use crate::document::parse_path;
 use crate::error::{Error, excerpt};
-use crate::query::{self, Filter, Query, QueryOptions, VectorClause, parse_bound};
+use crate::geo::Circle;
+use crate::query::{self, Filter, Query, QueryOptions, VectorClause, parse_bound, parse_slop};
 use crate::schema::{FieldKind, Schema, Source};
 use crate::text::LANGUAGES;
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The maximum of each number of LIMIT, which is that of Redis.
-const MAX_RESULTS: usize = 1_000_000;
+pub(crate) const MAX_RESULTS: usize = 1_000_000;
 
 /// The maximum number of arguments of RETURN and INFIELDS.
 const MAX_LISTED_FIELDS: usize = 4096;
@@ -31,8 +32,9 @@ pub struct Search {
     pub(crate) has_content: bool,
     pub(crate) with_scores: bool,
     pub(crate) with_sort_keys: bool,
-    /// Whether all documents have the same score, instead of one by BM25.
-    pub(crate) has_fixed_score: bool,
+    pub(crate) scoring: Scoring,
+    /// Whether it feeds an aggregation, which needs to know which JSON values are numbers.
+    pub(crate) is_aggregated: bool,
     pub(crate) dialect: usize,
     /// The value of TIMEOUT, in which 0 means no limit.
     pub timeout_ms: Option<u64>,
@@ -46,7 +48,33 @@ pub(crate) enum Order {
     /// The distance from the vector at this position of [`Query::vectors`].
     Distance(usize),
     Field(usize),
+    Key,
 }
+
+/// The value of SCORER.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Scoring {
+    #[default]
+    Bm25,
+    Bm25Tanh,
+    /// Redis's older variant, which ignores a document's own length.
+    LegacyBm25,
+    TfIdf,
+    TfIdfByLength,
+    DisMax,
+    /// All documents have the same score.
+    Fixed,
+}
+
+const SCORERS: &[(&str, Scoring)] = &[
+    ("BM25STD", Scoring::Bm25),
+    ("BM25STD.TANH", Scoring::Bm25Tanh),
+    ("BM25", Scoring::LegacyBm25),
+    ("TFIDF", Scoring::TfIdf),
+    ("TFIDF.DOCNORM", Scoring::TfIdfByLength),
+    ("DISMAX", Scoring::DisMax),
+    ("DOCSCORE", Scoring::Fixed),
+];
 
 #[derive(Debug)]
 pub(crate) struct Column {
@@ -68,6 +96,18 @@ struct Deferred<'a> {
     filters: Vec<Filter>,
     returned: Option<&'a [Bytes]>,
     sort_by: Option<Bytes>,
+    /// As [`Query::named_fields`], for the options.
+    named_fields: usize,
+}
+
+impl Deferred<'_> {
+    /// Returns the position of a field that an option names, which must have the type `kind`.
+    fn field(&mut self, schema: &Schema, option: &str, name: &[u8], kind: &str) -> Result<usize, Error> {
+        let field = schema.position(name).filter(|field| schema.fields[*field].kind.name() == kind);
+        let field = field.ok_or_else(|| bad(option, &format!("it needs a {kind} field")))?;
+        self.named_fields = self.named_fields.max(field + 1);
+        Ok(field)
+    }
 }
 
 impl Search {
@@ -85,6 +125,7 @@ impl Search {
         }
         deferred.query.dialect = search.dialect;
         search.query = query::parse(schema, text, &deferred.query)?;
+        search.query.named_fields = search.query.named_fields.max(deferred.named_fields);
         if !deferred.filters.is_empty() {
             deferred.filters.push(search.query.filter);
             search.query.filter = Filter::all_of(deferred.filters);
@@ -115,9 +156,9 @@ impl Search {
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             "DIALECT" => self.dialect = args.integer(option, 1..=4)?,
             "TIMEOUT" => self.timeout_ms = Some(args.integer(option, 0..=usize::MAX)? as u64),
-            "SCORER" => {
-                self.has_fixed_score = args.choice(option, &[("BM25STD", false), ("DOCSCORE", true)])?
-            }
+            "SCORER" => self.scoring = args.choice(option, SCORERS)?,
+            "SLOP" => deferred.query.proximity.slop = parse_slop(args.value(option)?)?,
+            "INORDER" => deferred.query.proximity.is_in_order = true,
             "FORMAT" => args.choice(option, &[("STRING", ())])?,
             "RETURN" => deferred.returned = Some(field_list(option, args)?),
             "INFIELDS" => deferred.query.in_fields = field_list(option, args)?.to_vec(),
@@ -138,24 +179,29 @@ impl Search {
                 deferred.query.parameters.extend(pairs.iter().cloned().map(<(Bytes, Bytes)>::from));
             }
             "FILTER" => {
-                let is_numeric = |field: &usize| matches!(schema.fields[*field].kind, FieldKind::Numeric);
-                let field = schema.position(args.value(option)?).filter(is_numeric);
-                let field = field.ok_or_else(|| bad(option, "it needs a NUMERIC field"))?;
+                let field = deferred.field(schema, option, args.value(option)?, "NUMERIC")?;
                 let bounds = (parse_bound(args.value(option)?)?, parse_bound(args.value(option)?)?);
                 deferred.filters.push(Filter::Range { field, bounds });
+            }
+            "GEOFILTER" => {
+                let field = deferred.field(schema, option, args.value(option)?, "GEO")?;
+                let mut next = || args.value(option).map(|value| &value[..]);
+                let circle = Circle::parse([next()?, next()?, next()?, next()?])?;
+                deferred.filters.push(Filter::Around { field, circle });
             }
             "LANGUAGE" if args.choice(option, LANGUAGES)? == schema.language => {}
             "LANGUAGE" => {
                 return Err(Error::Unsupported("A LANGUAGE other than that of the index".to_owned()));
             }
-            "GEOFILTER" | "SUMMARIZE" | "HIGHLIGHT" | "SLOP" | "INORDER" | "EXPANDER" | "EXPLAINSCORE"
-            | "PAYLOAD" | "WITHPAYLOADS" => return Err(Error::Unsupported(option.to_owned())),
+            "SUMMARIZE" | "HIGHLIGHT" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD" | "WITHPAYLOADS" => {
+                return Err(Error::Unsupported(option.to_owned()));
+            }
             _ => return Err(Error::Invalid(format!("Unknown argument `{option}`"))),
         }
         Ok(())
     }
 
-    fn distance_named(&self, name: &Bytes) -> Option<usize> {
+    pub(crate) fn distance_named(&self, name: &Bytes) -> Option<usize> {
         self.query.vectors.iter().position(|clause| clause.name.as_ref() == Some(name))
     }
 
@@ -213,7 +259,12 @@ impl Search {
         names.iter().try_for_each(|name| self.add_column(schema, name, name))
     }
 
-    fn add_column(&mut self, schema: &Schema, identifier: &Bytes, name: &Bytes) -> Result<(), Error> {
+    pub(crate) fn add_column(
+        &mut self,
+        schema: &Schema,
+        identifier: &Bytes,
+        name: &Bytes,
+    ) -> Result<(), Error> {
         let indexed = schema.position(identifier).map(|field| &schema.fields[field].identifier);
         let stored = indexed.unwrap_or(identifier);
         let content = match (self.distance_named(identifier), schema.source) {
@@ -238,10 +289,16 @@ impl Search {
         (!self.returns_all).then(|| BTreeSet::from_iter(fields).into_iter().collect())
     }
 
+    /// Returns how many of the schema's fields, from the first on, must be indexed for this search. Words without a field do not count.
+    pub fn named_fields(&self) -> usize {
+        let sorted = if let Order::Field(field) = self.order { field + 1 } else { 0 };
+        self.query.named_fields.max(sorted)
+    }
+
     /// Returns true if the results depend on the [`Statistics`](crate::Statistics) of all nodes.
     pub fn needs_statistics(&self) -> bool {
         (self.with_scores || self.order == Order::Score)
-            && !self.has_fixed_score
+            && self.scoring != Scoring::Fixed
             && !self.page.is_empty()
             && !self.query.filter.scored_words().is_empty()
     }
@@ -264,7 +321,7 @@ impl Search {
     }
 }
 
-fn field_list<'a>(option: &str, args: &mut Args<'a>) -> Result<&'a [Bytes], Error> {
+pub(crate) fn field_list<'a>(option: &str, args: &mut Args<'a>) -> Result<&'a [Bytes], Error> {
     let list = Some(args.list(option)?).filter(|list| list.len() <= MAX_LISTED_FIELDS);
     list.ok_or_else(|| bad(option, &format!("it takes at most {MAX_LISTED_FIELDS} arguments")))
 }

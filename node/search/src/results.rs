@@ -1,5 +1,6 @@
 //! The results of a search: their contents, how those of several nodes are merged, and their replies.
 
+use crate::args::number;
 use crate::request::{Content, Order, Search};
 use crate::{Document, Error};
 use bytes::Bytes;
@@ -59,10 +60,19 @@ impl Hit {
         };
         for column in &search.columns {
             let value = match &column.content {
-                Content::Distance(position) => self.distances[*position].map(distance_text).map(Reply::bulk),
+                Content::Distance(position) => {
+                    let distance = self.distances[*position].map(f64::from);
+                    distance.map(|distance| {
+                        if search.is_aggregated {
+                            Reply::Double(distance)
+                        } else {
+                            Reply::bulk(number_text(distance))
+                        }
+                    })
+                }
                 Content::HashField(name) => document.get(name).cloned().map(Reply::Bulk),
                 Content::JsonPath(path) => {
-                    json_reply(&document.select(path).map_err(|_| Error::TooLarge)?, search.dialect)?
+                    json_reply(&document.select(path).map_err(|_| Error::TooLarge)?, search)?
                 }
             };
             value.map_or(Ok(()), |value| add(&column.name, value))?;
@@ -124,16 +134,20 @@ impl Hit {
     }
 }
 
-/// Formats a distance with twelve digits, as Redis does.
-fn distance_text(distance: f32) -> String {
-    double_text(format!("{distance:.11e}").parse().unwrap_or(f64::INFINITY))
+/// Formats a number as Redis's search module does: an integer in full, and any other with twelve digits.
+pub(crate) fn number_text(number: f64) -> String {
+    if number as i64 as f64 == number {
+        return (number as i64).to_string();
+    }
+    double_text(format!("{number:.11e}").parse().unwrap_or(number))
 }
 
 /// Returns the first match of a path, or from dialect 3 on an array of all matches.
-fn json_reply(matches: &[Value<'_>], dialect: usize) -> Result<Option<Reply>, Error> {
+fn json_reply(matches: &[Value<'_>], search: &Search) -> Result<Option<Reply>, Error> {
     let Some(first) = matches.first() else { return Ok(None) };
     Ok(Some(match first.kind() {
-        _ if dialect >= 3 => {
+        Type::Number if search.is_aggregated => number(first.text).map_or(Reply::Null, Reply::Double),
+        _ if search.dialect >= 3 && !search.is_aggregated => {
             if matches.iter().map(|value| value.text.len()).sum::<usize>() > predis_json::MAX_BYTES {
                 return Err(Error::TooLarge);
             }
@@ -145,6 +159,24 @@ fn json_reply(matches: &[Value<'_>], dialect: usize) -> Result<Option<Reply>, Er
         Type::Number => Reply::bulk(first.text.strip_suffix(b".0").unwrap_or(first.text).to_vec()),
         _ => Reply::bulk(first.string().unwrap_or(first.text.into()).into_owned()),
     }))
+}
+
+/// Returns the reply of FT.SEARCH or FT.AGGREGATE in RESP3, given the named parts of each result.
+pub(crate) fn resp3_reply(
+    total: Reply,
+    results: impl Iterator<Item = impl Iterator<Item = (&'static str, Reply)>>,
+) -> Reply {
+    let empty = || Reply::Array(Vec::new());
+    Reply::map([
+        ("attributes", empty()),
+        ("format", Reply::simple("STRING")),
+        (
+            "results",
+            Reply::Array(results.map(|parts| Reply::map(parts.chain([("values", empty())]))).collect()),
+        ),
+        ("total_results", total),
+        ("warning", empty()),
+    ])
 }
 
 /// Returns the items of an array of `N`.
@@ -192,17 +224,7 @@ impl Results {
                 std::iter::once(total).chain(hits.flatten().map(|(_, part)| part)).collect(),
             );
         }
-        let empty = || Reply::Array(Vec::new());
-        Reply::map([
-            ("attributes", empty()),
-            ("format", Reply::simple("STRING")),
-            (
-                "results",
-                Reply::Array(hits.map(|parts| Reply::map(parts.chain([("values", empty())]))).collect()),
-            ),
-            ("total_results", total),
-            ("warning", empty()),
-        ])
+        resp3_reply(total, hits)
     }
 
     /// Encodes one node's results for the node that merges them.

@@ -21,7 +21,21 @@ pub(crate) const LANGUAGES: &[(&str, Algorithm)] = &[
     ("spanish", Algorithm::Spanish),
     ("swedish", Algorithm::Swedish),
     ("turkish", Algorithm::Turkish),
+    ("armenian", Algorithm::Armenian),
+    ("basque", Algorithm::Basque),
+    ("catalan", Algorithm::Catalan),
+    ("hindi", Algorithm::Hindi),
+    ("indonesian", Algorithm::Indonesian),
+    ("irish", Algorithm::Irish),
+    ("lithuanian", Algorithm::Lithuanian),
+    ("nepali", Algorithm::Nepali),
+    ("serbian", Algorithm::Serbian),
+    ("tamil", Algorithm::Tamil),
+    ("yiddish", Algorithm::Yiddish),
 ];
+
+/// The first release with search has only this many of them.
+pub(crate) const FIRST_LANGUAGES: usize = 17;
 
 /// The words that are not indexed by default, in ascending order. Redis omits the same ones.
 const STOP_WORDS: [&str; 33] = [
@@ -81,12 +95,17 @@ pub(crate) fn lowercase(mut text: Vec<u8>) -> Vec<u8> {
         text.make_ascii_lowercase();
         return text;
     }
-    let mut lower = Vec::with_capacity(text.len());
+    map_case(&text, str::to_lowercase)
+}
+
+/// Changes the case of the parts of a text that are valid UTF-8.
+pub(crate) fn map_case(text: &[u8], change: fn(&str) -> String) -> Vec<u8> {
+    let mut changed = Vec::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
-        lower.extend_from_slice(chunk.valid().to_lowercase().as_bytes());
-        lower.extend_from_slice(chunk.invalid());
+        changed.extend_from_slice(change(chunk.valid()).as_bytes());
+        changed.extend_from_slice(chunk.invalid());
     }
-    lower
+    changed
 }
 
 /// Returns the stem of a word in lower case, unless that is the word itself.

@@ -23,6 +23,7 @@ mod commands;
 mod connection;
 mod context;
 mod error;
+mod index_changes;
 mod pipeline;
 mod proxy;
 mod pubsub;

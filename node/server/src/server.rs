@@ -9,6 +9,7 @@ use crate::{
         pause::Pauses,
         session::{ListenerKind, Session},
     },
+    commands::search::Cursors,
     connection::{self, Connection, arrival::Arrival, handover::Handover},
     proxy::Proxy,
     pubsub::subscriber_input::SubscriberInput,
@@ -75,6 +76,7 @@ pub struct Server {
     pub(crate) redis_replicas: RedisReplicas,
     pub(crate) stats: Arc<Stats>,
     pub(crate) scripts: Scripts,
+    pub(crate) cursors: Cursors,
     pub(crate) pauses: Pauses,
     pub(crate) subscriber_input: Arc<SubscriberInput>,
     /// The sample of commands from which the access log is exported.
@@ -120,6 +122,7 @@ impl Server {
             redis_replicas: RedisReplicas::default(),
             stats: counters.stats,
             scripts: Scripts::default(),
+            cursors: Cursors::default(),
             pauses: Pauses::default(),
             collector: Collector::default(),
             looked_up: counters.looked_up,
@@ -399,6 +402,7 @@ impl Server {
             self.follow_rollout();
             self.enforce_min_replicas();
             self.tend_sentinel_clients(now_us);
+            self.cursors.expire(now_us);
             self.stats.memory.sample(&self.context.engine.memory);
             let clients = self.revalidate_users();
             self.enforce_memory_limits(&clients, now_us);

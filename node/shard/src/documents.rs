@@ -1,39 +1,10 @@
 //! Copies hashes and JSON documents out of a shard, for search indexes and for the results of searches.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use predis_types::Database;
 
 use crate::entry::Entry;
 use crate::types::{Kind, field_expiry, json::chunks};
-use crate::{Context, Journal, LONG_WORK, Shard};
-
-/// The keys that an index covers. They are all in the first database.
-#[derive(Debug)]
-pub struct Subscription {
-    /// Whether they are JSON documents, and not hashes.
-    pub is_json: bool,
-    /// A key must begin with one of these.
-    pub prefixes: Vec<Bytes>,
-    /// The fields that are indexed. A JSON document has one field, `$`.
-    pub fields: Vec<Bytes>,
-}
-
-impl Subscription {
-    pub(crate) fn covers_key(&self, stored: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| stored.starts_with(prefix))
-            && Database::split(stored).0 == Database::FIRST
-    }
-
-    pub(crate) fn covers_type(&self, entry: Entry<'_>) -> bool {
-        match entry.form().kind() {
-            Some(Kind::JSON) => self.is_json,
-            Some(Kind::HASH | Kind::EXPIRING_HASH) => !self.is_json,
-            _ => false,
-        }
-    }
-}
+use crate::{Context, Journal, LONG_WORK, Shard, Subscription};
 
 /// A copy of some fields of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +13,7 @@ pub struct StoredDocument {
     pub fields: Vec<(Bytes, Bytes)>,
     /// When the key expires.
     pub expire_at_ms: Option<u64>,
-    /// A number that grows with every change of the key, within one feed. It is 0 if the feed has ended.
+    /// A number that grows with every change of the key. It is 0 if no feed has the key.
     pub version: u64,
 }
 
@@ -74,8 +45,8 @@ impl StoredDocument {
 /// A request for a document that a search has found.
 #[derive(Clone, Copy, Debug)]
 pub struct DocumentRead<'a> {
-    /// The feed through which it was indexed.
-    pub subscription: &'a Arc<Subscription>,
+    /// The index that has found it.
+    pub subscription: &'a Subscription,
     /// Its key.
     pub key: &'a [u8],
     /// The version that was found. Of any other version, the indexed fields are returned too.
@@ -117,7 +88,7 @@ impl Shard {
             if read.touches {
                 store.read(key);
             }
-            let version = store.keyspace.document_version(read.subscription, key.hash).unwrap_or(0);
+            let version = store.keyspace.document_version(read.subscription.id, key.hash).unwrap_or(0);
             let changed = read.fields.filter(|_| version != read.version);
             let with_indexed = changed.map(|fields| [fields, &read.subscription.fields].concat());
             Ok(StoredDocument::of(store.entry(at), version, with_indexed.as_deref().or(read.fields)))

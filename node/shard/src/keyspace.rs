@@ -16,7 +16,7 @@ mod feeds;
 mod profiles;
 mod sweep;
 
-pub use feeds::FeedPosition;
+pub use feeds::{FeedPosition, FeedsState};
 pub use sweep::Met;
 
 use bytes::Bytes;
@@ -317,7 +317,7 @@ impl Keyspace {
         if let Some(watched) = &mut self.watched {
             watched.flushed(|hash| self.data.find_by_hash(hash).is_some());
         }
-        self.remove_feeds(cx.pool, true);
+        self.reset_feeds(cx.pool);
         self.evictor.clear(cx.pool);
         if let Some(publisher) = &mut self.publisher {
             publisher.withdraw();

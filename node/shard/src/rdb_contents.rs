@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use predis_policy::{AccessProfile, History};
-use predis_rdb::{Dialect, Entry, Error, Libraries, PieceSize, Record};
+use predis_rdb::{Dialect, Entry, Error, IndexChange, Indexes, Libraries, PieceSize, Record};
 use predis_types::Database;
 
 use crate::{Loaded, RdbConverter};
@@ -38,6 +38,8 @@ pub struct RdbContents {
     pub expired: u64,
     /// The function libraries.
     pub libraries: Libraries,
+    /// The definitions of search indexes.
+    pub indexes: Indexes,
     /// The dialect of the server that wrote the file.
     pub origin: Dialect,
     /// The database that is selected when the replication stream after the file begins.
@@ -64,6 +66,14 @@ impl RdbContents {
         }
     }
 
+    /// Applies a change of the search indexes.
+    pub fn change_indexes(&mut self, change: IndexChange) {
+        match change {
+            IndexChange::Omit(what) => self.omit(&what),
+            change => drop(self.indexes.apply(change)),
+        }
+    }
+
     /// Takes in the next record. Returns it if it is a key that is to be loaded, or a piece of one.
     ///
     /// # Errors
@@ -77,6 +87,7 @@ impl RdbContents {
         match record {
             Record::Entry(entry) => return self.add_key(entry, expired_keys, converter),
             Record::Library(code) => self.libraries.add(code)?,
+            Record::Indexes(changes) => changes.into_iter().for_each(|change| self.change_indexes(change)),
             Record::ModuleData(name) => self.omit(&format!("the auxiliary data of module {name}")),
             Record::Aux { name, value } if name == b"repl-stream-db" => {
                 self.selected = predis_resp::parse_integer(&value).unwrap_or(0).max(0);

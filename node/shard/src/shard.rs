@@ -188,7 +188,7 @@ impl Shard {
     }
 
     #[cold]
-    fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
+    pub(crate) fn new_keyspace(&self, cx: &Context<'_>) -> Box<Keyspace> {
         let tiered = self.tier.clone().map(|tier| Tiered::new(tier, cx.tenant, self.partition));
         let publisher =
             self.prefetch_destination.clone().map(|destination| Publisher::new(destination, cx.tenant));

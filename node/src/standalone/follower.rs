@@ -17,7 +17,7 @@ use predis_persistence::saving::{
 };
 use predis_policy::PolicyKind;
 use predis_psync::{Error as LinkError, Feed, Interpreter, Link, Position, Resync, Step, printable};
-use predis_rdb::Libraries;
+use predis_rdb::{IndexChange, Indexes, Libraries};
 use predis_server::{
     Server,
     standalone::{
@@ -27,7 +27,7 @@ use predis_server::{
 };
 use predis_shard::RdbContents;
 use predis_types::{Epoch, PartitionId, TenantId, lock};
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 /// The pause before reconnecting, as in Redis.
@@ -158,6 +158,7 @@ struct Stream {
     position: Position,
     interpreter: Interpreter,
     libraries: Libraries,
+    indexes: Indexes,
 }
 
 /// Why a connection has ended.
@@ -315,12 +316,12 @@ impl Follower<'_> {
         let primary = (self.task.partition, self.task.epoch);
         let loaded =
             snapshot_load::replace_keys(self.node, self.server, self.standalone, primary, Some(file)).await;
-        let RdbContents { keys, libraries, selected, .. } = loaded.map_err(unusable)?;
+        let RdbContents { keys, libraries, indexes, selected, .. } = loaded.map_err(unusable)?;
         tracing::info!(keys, "loaded the Redis's snapshot");
         if !self.standalone.settings().save.is_empty() {
             saving::schedule(&self.node.storage);
         }
-        self.stream = Some(Stream { position, interpreter: Interpreter::new(selected), libraries });
+        self.stream = Some(Stream { position, interpreter: Interpreter::new(selected), libraries, indexes });
         Ok(feed)
     }
 
@@ -346,10 +347,10 @@ impl Follower<'_> {
         for args in commands {
             stream.interpreter.push(args, &mut steps)?;
             if steps.len() >= CHANGE_COMMANDS {
-                self.execute(&mut stream.libraries, std::mem::take(&mut steps)).await?;
+                self.execute(&mut stream, std::mem::take(&mut steps)).await?;
             }
         }
-        self.execute(&mut stream.libraries, steps).await?;
+        self.execute(&mut stream, steps).await?;
         stream.position.offset = offset;
         self.stream = Some(stream);
         let now_us = self.node.clock.mono_us();
@@ -361,11 +362,16 @@ impl Follower<'_> {
     }
 
     /// Applies the writes among `steps` as one change, and then the rest.
-    async fn execute(&self, libraries: &mut Libraries, steps: Vec<Step>) -> Result<(), String> {
+    async fn execute(
+        &self,
+        Stream { libraries, indexes, .. }: &mut Stream,
+        steps: Vec<Step>,
+    ) -> Result<(), String> {
         let tenant = TenantId::default();
         let mut writes = Vec::new();
         let mut messages = Vec::new();
         let mut has_function = false;
+        let mut changed_indexes = BTreeSet::new();
         for step in steps {
             match step {
                 Step::Keys(database, args) => writes.push((database, args)),
@@ -375,6 +381,8 @@ impl Follower<'_> {
                     }
                     messages.push((is_sharded, [channel, message]))
                 }
+                Step::Index(IndexChange::Omit(what)) => tracing::warn!("not replicated: {what}"),
+                Step::Index(change) => changed_indexes.extend(indexes.apply(change)),
                 Step::Function(args) => {
                     libraries.apply(&args)?;
                     has_function = true;
@@ -393,6 +401,11 @@ impl Follower<'_> {
         if has_function && Task::wanted(self.node).is_some() {
             let parsed = self.server.parse_each_library(tenant, &libraries.sources())?;
             self.server.replace_libraries(tenant, ACTOR, &parsed).await?;
+        }
+        if !changed_indexes.is_empty() && Task::wanted(self.node).is_some() {
+            let changes =
+                changed_indexes.into_iter().map(|name| (name.clone(), indexes.0.get(&name).cloned()));
+            self.server.change_indexes(tenant, ACTOR, changes.collect()).await?;
         }
         for (is_sharded, args) in messages {
             self.node.channels.publish_without_waiting(tenant, is_sharded, args);

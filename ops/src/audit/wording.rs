@@ -176,6 +176,9 @@ fn other_change(action: &str, words: &[&str], names: &Names) -> Option<String> {
             format!("Acquired the {role} lease on {}", names.node(holder))
         }
         ("release_role", ["role", role, _]) => format!("Released the {role} lease"),
+        ("drop_indexes", ["tenant", tenant]) => {
+            format!("Dropped all search indexes of tenant {}", names.tenant(tenant))
+        }
         ("set_index", [change, "index", name @ .., "of", "tenant", tenant]) => {
             let verb = match *change {
                 "create" => "Created",
@@ -272,6 +275,7 @@ mod tests {
             ("acquire_role", "role trainer 2/1", "Acquired the trainer lease on east-2"),
             ("try_model", "model ab12 for 250 of 10000 keys", "Tried model ab12 on 2.5% of the keys"),
             ("roll_back_model", "model ab12: too slow", "Rolled back model ab12: too slow"),
+            ("drop_indexes", "tenant 4", "Dropped all search indexes of tenant shop"),
             ("set_index", "drop index a b of tenant 4", "Dropped the search index a b of tenant shop"),
             (
                 "change_libraries",

@@ -1,6 +1,7 @@
 //! Sorts the commands of a replication stream or an append-only file into what has to be done with them.
 
 use bytes::Bytes;
+use predis_rdb::IndexChange;
 use predis_resp::parse_integer;
 use predis_types::Database;
 
@@ -11,6 +12,8 @@ pub enum Step {
     Keys(Database, Vec<Bytes>),
     /// A FUNCTION command, for [`Libraries::apply`](predis_rdb::Libraries::apply).
     Function(Vec<Bytes>),
+    /// A change of the search indexes.
+    Index(IndexChange),
     /// A message for subscribers.
     Publish {
         /// Whether it was sent with SPUBLISH.
@@ -76,6 +79,13 @@ impl Interpreter {
             },
             _ if is("FUNCTION") => Step::Function(args),
             _ => {
+                if let Some(change) = IndexChange::of_command(&args) {
+                    self.transaction.as_mut().unwrap_or(steps).push(Step::Index(change));
+                    return Ok(());
+                }
+                if is("FLUSHALL") || is("FLUSHDB") && self.selected == 0 {
+                    self.transaction.as_mut().unwrap_or(steps).push(Step::Index(IndexChange::DropAll));
+                }
                 let too_high =
                     || format!("database {} is written, but Predis has {}", self.selected, Database::COUNT);
                 Step::Keys(Database::new(self.selected).ok_or_else(too_high)?, args)

@@ -4,6 +4,7 @@ use crate::{
     error::{Error, ensure, shown},
     foreign,
     format::{CRC, Dialect, VALKEY_VERSION, mark},
+    indexes::{INDEX_FIELD, IndexChange},
     input::Input,
     object::Object,
     pieces::{Piece, PieceSize, Pieces},
@@ -29,6 +30,8 @@ pub enum Record {
         /// Its value.
         value: Vec<u8>,
     },
+    /// Definitions of search indexes.
+    Indexes(Vec<IndexChange>),
     /// What a module keeps beside keys was stepped over; the name of its type.
     ModuleData(String),
 }
@@ -159,9 +162,16 @@ impl<R: Read> Reader<R> {
             let input = &mut self.input;
             match input.byte()? {
                 mark::END => return self.check_sum().map(|()| None),
-                mark::AUX => return Ok(Some(Record::Aux { name: input.string()?, value: input.string()? })),
+                mark::AUX => {
+                    return Ok(Some(match (input.string()?, input.string()?) {
+                        (name, value) if name == INDEX_FIELD.as_bytes() => {
+                            Record::Indexes(vec![IndexChange::of_field(&value)])
+                        }
+                        (name, value) => Record::Aux { name, value },
+                    }));
+                }
                 mark::LIBRARY => return Ok(Some(Record::Library(input.string()?))),
-                mark::MODULE_DATA => return Ok(Some(Record::ModuleData(foreign::module(input)?))),
+                mark::MODULE_DATA => return foreign::module(input).map(Some),
                 mark::DATABASE => self.database = input.number()?,
                 mark::EXPIRY_MS => expire_at_ms = Some(input.time()?.unwrap_or(0)),
                 mark::EXPIRY_SECONDS => {

@@ -1,6 +1,6 @@
-//! Steps over what Predis has no place for, so that what follows can be read. Understands none of it.
+//! Steps over what Predis has no place for, so that what follows can be read.
 
-use crate::{error::Error, input::Input};
+use crate::{IndexChange, Record, error::Error, input::Input, search_module};
 use std::io::Read;
 
 const NAME_DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -23,25 +23,43 @@ impl ModuleId {
     }
 }
 
-/// Skips a module's data, and returns the name of its type.
-pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<String, Error> {
+/// One value in a module's data.
+pub(crate) enum Token {
+    Number(u64),
+    Double(f64),
+    Text(Vec<u8>),
+}
+
+/// Reads what a module keeps beside keys.
+pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<Record, Error> {
     let id = ModuleId(input.number()?);
-    tagged(input)?;
-    Ok(id.name())
+    if id.name() == search_module::VALKEY_TYPE_NAME {
+        let what = "the indexes of Valkey's search module: FT._LIST on the source names them";
+        return tagged(input).map(|()| Record::Indexes(vec![IndexChange::Omit(what.to_owned())]));
+    }
+    if id.name() != search_module::TYPE_NAME {
+        return tagged(input).map(|()| Record::ModuleData(id.name()));
+    }
+    let tokens: Vec<Token> = std::iter::from_fn(|| token(input).transpose()).collect::<Result<_, _>>()?;
+    Ok(Record::Indexes(search_module::definitions(id.version(), &tokens)))
+}
+
+/// Reads the next value in a module's data, or its end.
+fn token<R: Read>(input: &mut Input<R>) -> Result<Option<Token>, Error> {
+    Ok(Some(match input.number()? {
+        END_TAG => return Ok(None),
+        1 | 2 => Token::Number(input.number()?),
+        3 => Token::Double(f32::from_le_bytes(input.array()?).into()),
+        4 => Token::Double(f64::from_le_bytes(input.array()?)),
+        STRING_TAG => Token::Text(input.blob()?),
+        tag => return Err(Error::invalid("tag in a module's data", tag, "must be 0 to 5")),
+    }))
 }
 
 /// Skips the rest of a module's data.
 pub(crate) fn tagged<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
-    loop {
-        match input.number()? {
-            END_TAG => return Ok(()),
-            1 | 2 => input.skip_numbers(1)?,
-            3 => input.array::<4>().map(drop)?,
-            4 => input.array::<8>().map(drop)?,
-            STRING_TAG => input.blob().map(drop)?,
-            tag => return Err(Error::invalid("tag in a module's data", tag, "must be 0 to 5")),
-        }
-    }
+    while token(input)?.is_some() {}
+    Ok(())
 }
 
 /// Steps over what modules attached to a key.

@@ -114,7 +114,8 @@ fn listed_travel(id: CommandId) -> Option<Travel> {
         AclSetuser | AclDeluser | AclLoad | SentinelFailover | Debug | Pfselftest | ScriptExists
         | ScriptFlush | ScriptKill | ScriptLoad | FunctionDelete | FunctionFlush | FunctionKill
         | FunctionLoad | FunctionRestore | FunctionStats | FtCreate | FtAlter | FtDropindex | FtInfo
-        | FtSearch | PartitionSearch => Travel::Dedicated,
+        | FtAggregate | FtAliasadd | FtAliasdel | FtAliasupdate | FtCursorDel | FtCursorRead | FtSearch
+        | PartitionSearch => Travel::Dedicated,
 
         Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan => Travel::AllKeys,
 

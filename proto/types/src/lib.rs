@@ -6,8 +6,10 @@
 mod clock;
 mod cursor;
 mod database;
+pub mod earth;
 mod hex;
 mod ids;
+pub mod index_alias;
 pub mod limits;
 mod lock;
 pub mod packed;

@@ -119,6 +119,10 @@ impl ClusterState {
             Action::SetIndex { tenant, name, definition, expect } => {
                 indexes::set(self, *tenant, name, definition.as_deref(), expect.as_deref())
             }
+            Action::DropIndexes { tenant } => {
+                self.indexes.remove(tenant);
+                Ok(Outcome::Done)
+            }
             Action::RollBackModel { id, reason } => models::roll_back(self, at_ms, id, reason),
         }
     }

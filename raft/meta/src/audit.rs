@@ -85,6 +85,7 @@ pub(crate) fn subject(state: &ClusterState, action: &Action) -> Option<String> {
             };
             format!("{change} index {name} of tenant {tenant}")
         }
+        Action::DropIndexes { tenant } => format!("tenant {tenant}"),
         Action::ChangeLibraries { tenant, texts, .. } => {
             format!("{} of the libraries of tenant {tenant}", texts.len())
         }

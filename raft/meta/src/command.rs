@@ -310,10 +310,15 @@ pub enum Action {
         tenant: TenantId,
         /// Its name.
         name: String,
-        /// The arguments of FT.CREATE that follow the name. `None` drops the index.
+        /// The arguments of FT.CREATE that follow the name. `None` drops the index and its aliases.
         definition: Option<Vec<String>>,
         /// The expected current definition, for a compare-and-set.
         expect: Option<Vec<String>>,
+    },
+    /// Drops all search indexes and aliases of a tenant.
+    DropIndexes {
+        /// The tenant that owns them.
+        tenant: TenantId,
     },
 }
 
@@ -432,6 +437,7 @@ impl Action {
             Action::RollBackModel { .. } => "roll_back_model",
             Action::ChangeLibraries { .. } => "change_libraries",
             Action::SetIndex { .. } => "set_index",
+            Action::DropIndexes { .. } => "drop_indexes",
         }
     }
 }

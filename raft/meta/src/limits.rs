@@ -65,20 +65,45 @@ pub const MAX_LIBRARY_BYTES: usize = 8 << 20;
 /// The maximum total size of one tenant's function libraries.
 pub const MAX_TENANT_LIBRARY_BYTES: usize = 1 << 20;
 
-/// The maximum total size of the definitions of a cluster's search indexes.
-pub const MAX_INDEX_BYTES: usize = 4 << 20;
-
-/// The maximum total size of the definitions of one tenant's search indexes.
-pub const MAX_TENANT_INDEX_BYTES: usize = 512 << 10;
-
-/// The maximum size of one such definition. A change of it puts two into one log entry.
+/// The maximum size of a search index's definition. A change of it puts two into one log entry.
 pub const MAX_INDEX_DEFINITION_BYTES: usize = 32 << 10;
 
 /// The maximum size of a search index's name.
 pub const MAX_INDEX_NAME_BYTES: usize = 256;
 
-/// The maximum number of a tenant's search indexes. Each of its writes is tested against all of them.
-pub const MAX_TENANT_INDEXES: usize = 256;
+/// The limits on search indexes. An alias counts as an index.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexLimits {
+    /// The number of one tenant's indexes.
+    pub tenant_count: usize,
+    /// The total size of one tenant's definitions.
+    pub tenant_bytes: usize,
+    /// The total size of all definitions.
+    pub cluster_bytes: usize,
+    /// The sizes in words, for an error.
+    pub rule: &'static str,
+}
+
+impl IndexLimits {
+    /// Returns the limits at a metadata version. Older members apply the lower ones, and all members must reject the same changes.
+    pub fn at(version: u32) -> IndexLimits {
+        if version < crate::EXTENDED_SEARCH_VERSION {
+            IndexLimits {
+                tenant_count: 256,
+                tenant_bytes: 512 << 10,
+                cluster_bytes: 4 << 20,
+                rule: "must be at most 32 KiB each, 512 KiB a tenant, and 4 MiB in all",
+            }
+        } else {
+            IndexLimits {
+                tenant_count: 20_000,
+                tenant_bytes: 8 << 20,
+                cluster_bytes: 16 << 20,
+                rule: "must be at most 32 KiB each, 8 MiB a tenant, and 16 MiB in all",
+            }
+        }
+    }
+}
 
 /// The largest share of keys on which an eviction model may be tested, in keys per 10,000.
 pub const MAX_SHARE: u16 = 5_000;

@@ -6,9 +6,15 @@ use crate::{
     Action, AuditEntry, ClusterInfo, Expect, HOLDERS_VERSION, Libraries, Member, Model, ModelStatus,
     OLDEST_WRITTEN, PartitionState, RoleLease, Tenant, User, partition::History,
 };
+use crate::{EXTENDED_SEARCH_VERSION, SEARCH_VERSION};
 use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The search indexes of one tenant: the arguments of FT.CREATE that follow each name, or those of an
+/// [alias](predis_types::index_alias). There may be thousands, so copies of the metadata share them.
+pub type IndexDefinitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// The cluster metadata: Raft's state machine. Nodes that have applied the same commands have equal states.
 ///
@@ -32,7 +38,7 @@ pub struct ClusterState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) libraries: BTreeMap<TenantId, Libraries>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) indexes: BTreeMap<TenantId, BTreeMap<String, Vec<String>>>,
+    pub(crate) indexes: BTreeMap<TenantId, Arc<IndexDefinitions>>,
     pub(crate) audit: VecDeque<AuditEntry>,
     pub(crate) applied_index: u64,
     /// The node on which this copy of the metadata is kept. The field is not replicated, so the encoding and the digest omit it.
@@ -184,16 +190,37 @@ impl ClusterState {
         self.next_fencing_token
     }
 
-    /// Iterates over all search indexes: each one's tenant, its name, and the arguments of FT.CREATE that follow the name.
-    pub fn indexes(&self) -> impl Iterator<Item = (TenantId, &str, &[String])> {
-        self.indexes.iter().flat_map(|(tenant, own)| {
-            own.iter().map(|(name, definition)| (*tenant, &name[..], &definition[..]))
-        })
+    /// Returns the search indexes of the tenants that have any.
+    pub fn indexes(&self) -> &BTreeMap<TenantId, Arc<IndexDefinitions>> {
+        &self.indexes
+    }
+
+    /// Iterates over the names and definitions of a tenant's search indexes and their aliases.
+    pub fn indexes_of(&self, tenant: TenantId) -> impl Iterator<Item = (&str, &[String])> {
+        self.indexes
+            .get(&tenant)
+            .into_iter()
+            .flat_map(|own| own.iter())
+            .map(|(name, definition)| (&**name, &**definition))
     }
 
     /// Returns the definition of a search index.
     pub fn index(&self, tenant: TenantId, name: &str) -> Option<&[String]> {
         Some(self.indexes.get(&tenant)?.get(name)?)
+    }
+
+    /// Checks that all members know search, and with `is_extended` also the features of [`EXTENDED_SEARCH_VERSION`].
+    ///
+    /// # Errors
+    /// The message for the client.
+    pub fn ensure_search(&self, is_extended: bool) -> Result<(), &'static str> {
+        match self.metadata_version() {
+            ..SEARCH_VERSION => Err("indexes cannot be used until all nodes are upgraded"),
+            ..EXTENDED_SEARCH_VERSION if is_extended => Err(
+                "FT.AGGREGATE, aliases, GEO fields, and the further vector types and languages cannot be used until all nodes are upgraded",
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the action that gives a search index a definition or drops it, unless that would change nothing.
@@ -205,6 +232,16 @@ impl ClusterState {
     ) -> Option<Action> {
         let expect = self.index(tenant, name).map(<[String]>::to_vec);
         (definition != expect).then(|| Action::SetIndex { tenant, name: name.to_owned(), definition, expect })
+    }
+
+    /// Returns the next action that drops a tenant's search indexes, if it has any. Older members can drop only one at a time.
+    pub fn plan_dropping_indexes(&self, tenant: TenantId) -> Option<Action> {
+        let (first, _) = self.indexes_of(tenant).next()?;
+        if self.metadata_version() < EXTENDED_SEARCH_VERSION {
+            self.plan_index_change(tenant, first, None)
+        } else {
+            Some(Action::DropIndexes { tenant })
+        }
     }
 
     /// Returns a tenant's function libraries, or `None` if it has never had any.

@@ -83,6 +83,10 @@ pub const MEMBER_FILES_VERSION: u32 = 9;
 /// The first version that records user names which are not [plain](crate::limits::is_plain_user_name).
 pub const USER_NAMES_VERSION: u32 = 9;
 
+/// The first version that records [`Action::DropIndexes`], and whose members know FT.AGGREGATE, aliases, GEO fields and all vector
+/// types, and allow thousands of indexes.
+pub const EXTENDED_SEARCH_VERSION: u32 = 9;
+
 /// Encodes `body` for members that support metadata versions up to `version`.
 pub(crate) fn write_at<T>(body: &T, version: u32) -> Result<Vec<u8>, VersionTooOld>
 where
@@ -144,8 +148,10 @@ impl Downgrade for MetaCommand {
     type Older = V8<MetaCommand>;
 
     fn downgrade(&self) -> Result<V8<MetaCommand>, Unsupported> {
-        if let Action::ChangeUsers { users, .. } = &self.action {
-            ensure_plain_names(users.keys())?;
+        match &self.action {
+            Action::ChangeUsers { users, .. } => ensure_plain_names(users.keys())?,
+            Action::DropIndexes { .. } => return Err(Unsupported("that all search indexes are dropped")),
+            _ => {}
         }
         Ok(V8(self.clone()))
     }

@@ -14,6 +14,10 @@ pub(super) async fn index(node: Arc<NodeState>) -> String {
         while indexes.maintain().await {
             tokio::task::yield_now().await;
         }
-        node.engine.activity.next_tick(INTERVAL).await;
+        tokio::select! {
+            biased;
+            () = indexes.wait_for_writer() => {}
+            () = node.engine.activity.next_tick(INTERVAL) => {}
+        }
     }
 }

@@ -28,6 +28,8 @@ pub struct ReplyBarrier {
     pub(super) eviction: Option<PendingEviction>,
     /// The delay that the batch's writes incurred because a backup, a snapshot or a replica cannot keep up with them.
     pub(super) write_delay: Option<WriteDelay>,
+    /// The tenant whose documents are written faster than they are indexed, although its memory is nearly full.
+    pub(super) awaits_index: Option<TenantId>,
     /// The tenant whose FLUSHALL has to reach the disk first.
     pub(super) flushed: Option<TenantId>,
     /// Whether a script has published faster than another node receives. Other publishers wait before they publish.
@@ -127,6 +129,7 @@ impl Executor {
         let ReplyBarrier {
             eviction: None,
             write_delay: None,
+            awaits_index: None,
             flushed: None,
             awaits_bus: false,
             observations,
@@ -170,6 +173,9 @@ impl Executor {
             if self.partitions.log.is_unwritable() && !planted::active(Bug::QueuedWriteAcknowledged) {
                 return Release { suppressed: Suppressed::All, at_us: self.partitions.clock.mono_us() };
             }
+        }
+        if let Some(tenant) = barrier.awaits_index {
+            Box::pin(self.indexes.wait_until_caught_up(tenant)).await;
         }
         if let Some(tenant) = barrier.flushed {
             Box::pin(self.partitions.flushes.persist(tenant, None)).await;

@@ -344,6 +344,9 @@ impl<'e> Batch<'e> {
             if let Some(delay) = executor.replication.deliver(id, replica, origin, &self.effects) {
                 self.barrier.write_delay = Some(delay);
             }
+            if executor.indexes.is_behind(pool) && replica.shard.take_document_write(tenant) {
+                self.barrier.awaits_index = Some(tenant);
+            }
         }
         let is_over_budget = has_changed && is_over_budget(pool);
 

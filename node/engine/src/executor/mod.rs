@@ -45,6 +45,7 @@ pub use search::{IndexRequest, SearchError};
 pub use transaction::{Transaction, TransactionCommand, TransactionReplies};
 
 use crate::{
+    indexes::Indexes,
     memory::Memory,
     partitions::{Caller, LongScript, Partitions},
     replicas::RetainedReads,
@@ -67,6 +68,7 @@ pub struct Executor {
     replication: Arc<Replication>,
     memory: Arc<Memory>,
     retained_reads: Arc<RetainedReads>,
+    indexes: Arc<Indexes>,
     /// How long a request may wait for a switchover of its partition, in microseconds.
     hold_us: u64,
     /// How far a replica may lag and still serve READONLY reads, in microseconds.
@@ -90,6 +92,7 @@ impl Executor {
         replication: Arc<Replication>,
         memory: Arc<Memory>,
         retained_reads: Arc<RetainedReads>,
+        indexes: Arc<Indexes>,
         hold_us: u64,
     ) -> Executor {
         Executor {
@@ -97,6 +100,7 @@ impl Executor {
             replication,
             memory,
             retained_reads,
+            indexes,
             hold_us,
             max_stale_us: AtomicU64::new(u64::MAX),
             metadata_version: AtomicU32::new(Kind::METADATA_VERSION),

@@ -1,76 +1,98 @@
 //! One index on this node, and how it follows the feeds of its partitions.
 //!
-//! Locks are taken in the order: contents, partition, subscribers. The contents stay locked while documents are taken from a
-//! feed and indexed. A reader that sees an empty feed therefore finds all of its documents in the index.
+//! Locks are taken in the order: contents, partition, readers. The contents stay locked while documents are taken from a feed and
+//! indexed. A search that sees an empty feed therefore finds all of its documents in the index.
 
-use crate::{
-    memory::{Memory, is_over_budget},
-    partitions::{LockScope, LockedPartition, Partition, PartitionGuard, Partitions},
-    threads::block_in_place,
-};
+use super::{Indexes, Unavailable};
+use crate::{memory::is_over_budget, partitions::Partition, threads::block_in_place};
 use bytes::Bytes;
 use predis_policy::Pool;
 use predis_search::{Document, Index, Schema, Source, Summary};
-use predis_shard::{FeedPosition, Shard, StoredDocument, Subscription};
+use predis_shard::{FeedPosition, FeedTotals, Shard, StoredDocument, Subscription};
 use predis_types::{PartitionId, TenantId, lock};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, RwLockReadGuard};
 
 /// Up to this many documents and bytes are indexed without handing the thread's other tasks to another thread.
 const MAX_INLINE_DOCUMENTS: usize = 4;
 const MAX_INLINE_BYTES: usize = 16 << 10;
 
-/// While more keys than this wait to be indexed, all other work on the index is put off.
-const LARGE_BACKLOG: u64 = 1_000;
+/// The first build of an index waits while nothing can be evicted, and the budget is exceeded by itself divided by this number.
+const OVERDRAFT_DIVISOR: u64 = 8;
 
 /// How far an index has followed one partition.
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 pub(crate) enum Progress {
-    /// This node is not the partition's primary.
-    NotPrimary,
-    /// The partition is in the middle of an operation, whose writes must not be seen yet.
-    Busy,
+    Unavailable(Unavailable),
     /// The tenant has no keys there.
     Empty,
-    /// The index has not begun to read the partition, which has this many keys.
-    Unsubscribed(u64),
-    Following(Arc<Subscription>, FeedPosition),
+    /// The partition does not know the index yet, and has this many keys.
+    Unknown(u64),
+    Following {
+        position: FeedPosition,
+        /// Whether the contents have any documents of the position's epoch.
+        has_documents: bool,
+        /// Whether the keys that the scan has listed wait for free memory.
+        lacks_memory: bool,
+    },
 }
 
 impl Progress {
+    /// Returns about how many keys the index has yet to examine.
     pub(crate) fn backlog(&self) -> u64 {
         match self {
-            Progress::Unsubscribed(keys) => *keys,
-            Progress::Following(_, position) => position.backlog,
+            Progress::Unknown(keys) => *keys,
+            Progress::Following { position, .. } => position.queued + position.unread.max(position.stale),
             _ => 0,
         }
     }
 }
 
-struct Subscriber {
-    subscription: Arc<Subscription>,
+/// A partition from which the contents have documents.
+struct Reader {
+    epoch: u64,
     /// The sizes of indexed documents that have yet to be charged. They wait here if the partition is busy.
     sizes: Vec<(Bytes, u64)>,
 }
 
-/// What one step takes from a partition.
-struct Taken {
-    /// Whether the partition's documents so far are void, because their feed has ended.
-    is_reset: bool,
-    documents: Vec<(Bytes, Option<StoredDocument>)>,
+/// What stays when an index gains fields.
+struct Shared {
+    contents: RwLock<Index>,
+    readers: Mutex<BTreeMap<PartitionId, Reader>>,
+    recent_summary: Mutex<Summary>,
 }
 
-/// One index on this node.
+/// One definition of an index on this node.
 pub struct LocalIndex {
-    /// Its definition.
+    /// The parsed definition.
     pub schema: Arc<Schema>,
-    tenant: TenantId,
-    pub(crate) contents: RwLock<Index>,
-    subscribers: Mutex<BTreeMap<PartitionId, Subscriber>>,
-    recent_summary: Mutex<Summary>,
+    pub(super) definition: Arc<[String]>,
+    pub(super) tenant: TenantId,
+    pub(crate) subscription: Arc<Subscription>,
+    /// The number of fields that documents have without being read again.
+    pub(crate) older_fields: usize,
+    /// Whether a client has just asked for this definition, so that its build may wait for memory.
+    may_pause: bool,
+    /// The revision up to which the tenant's indexes have been complete at some time.
+    settled_revision: Arc<AtomicU64>,
+    totals: Arc<FeedTotals>,
+    shared: Arc<Shared>,
+}
+
+/// What a new definition is created from.
+pub(super) struct Origin<'a> {
+    pub(super) tenant: TenantId,
+    pub(super) totals: &'a Arc<FeedTotals>,
+    pub(super) settled_revision: &'a Arc<AtomicU64>,
+    pub(super) may_pause: bool,
+    /// The index that has had the name so far.
+    pub(super) previous: Option<&'a LocalIndex>,
 }
 
 pub(crate) fn to_document(stored: &StoredDocument) -> Document<'_> {
@@ -78,177 +100,205 @@ pub(crate) fn to_document(stored: &StoredDocument) -> Document<'_> {
 }
 
 impl LocalIndex {
-    pub(super) fn new(tenant: TenantId, schema: Schema) -> LocalIndex {
-        let schema = Arc::new(schema);
-        LocalIndex {
+    /// Creates an index. It keeps the contents of the previous one if it only adds fields to that. Returns `None` if this release
+    /// cannot parse the definition.
+    pub(super) fn new(definition: &Arc<[String]>, origin: Origin<'_>) -> Option<LocalIndex> {
+        let schema = Arc::new(Schema::parse(definition).ok()?);
+        let extended = origin.previous.filter(|previous| {
+            let added = definition
+                .strip_prefix(&previous.definition[..])
+                .and_then(|added| Schema::count_fields(added).ok());
+            added.is_some_and(|added| previous.schema.field_count() + added == schema.field_count())
+        });
+        let revision = origin.totals.next_number();
+        let new_contents = || Shared {
             contents: RwLock::new(Index::new(schema.clone())),
-            schema,
-            tenant,
-            subscribers: Mutex::default(),
+            readers: Mutex::default(),
             recent_summary: Mutex::default(),
-        }
+        };
+        Some(LocalIndex {
+            definition: definition.clone(),
+            tenant: origin.tenant,
+            subscription: Arc::new(Subscription {
+                id: extended.map_or(revision, |previous| previous.subscription.id),
+                revision,
+                is_json: schema.source == Source::Json,
+                prefixes: schema.prefixes.clone(),
+                fields: schema.stored_fields(),
+            }),
+            older_fields: extended.map_or(schema.field_count(), |previous| {
+                if previous.is_settled() { previous.schema.field_count() } else { previous.older_fields }
+            }),
+            may_pause: origin.may_pause,
+            settled_revision: origin.settled_revision.clone(),
+            totals: origin.totals.clone(),
+            shared: extended.map_or_else(|| Arc::new(new_contents()), |previous| previous.shared.clone()),
+            schema,
+        })
+    }
+
+    fn is_settled(&self) -> bool {
+        self.subscription.revision <= self.settled_revision.load(Relaxed)
     }
 
     /// Returns the state of the index as of its last step in the background.
     pub fn recent_summary(&self) -> Summary {
-        lock(&self.recent_summary).clone()
+        lock(&self.shared.recent_summary).clone()
     }
 
-    /// Returns the subscription through which the contents have a partition's documents.
-    pub(crate) fn subscription(&self, partition: PartitionId) -> Option<Arc<Subscription>> {
-        Some(lock(&self.subscribers).get(&partition)?.subscription.clone())
+    /// Locks the contents for a search. They have at least the fields of this definition.
+    pub(crate) async fn contents(&self) -> RwLockReadGuard<'_, Index> {
+        let contents = self.shared.contents.read().await;
+        if contents.has_fields_of(&self.schema) {
+            return contents;
+        }
+        drop(contents);
+        let mut contents = self.shared.contents.write().await;
+        contents.extend(&self.schema);
+        contents.downgrade()
+    }
+
+    /// Returns the epoch of the documents that the contents have from a partition.
+    pub(crate) fn epoch(&self, partition: PartitionId) -> Option<u64> {
+        Some(lock(&self.shared.readers).get(&partition)?.epoch)
+    }
+
+    /// Returns true if older keys must not be read now. Only a first build waits, so whatever a server has accepted can be searched
+    /// after a restart or a failover, even if that exceeds the budget.
+    fn lacks_memory(&self, pool: &Pool) -> bool {
+        self.may_pause
+            && !self.is_settled()
+            && pool.used().saturating_sub(pool.budget()) > pool.budget() / OVERDRAFT_DIVISOR
+            && !pool.has_victims()
     }
 
     /// Returns how far the index has followed the shard of a primary.
     pub(crate) fn progress_in(&self, shard: &Shard, pool: &Pool) -> Progress {
-        if shard.is_empty(self.tenant) {
-            return Progress::Empty;
+        match shard.feed_position(self.tenant, &self.totals, &self.subscription) {
+            _ if shard.is_empty(self.tenant) => Progress::Empty,
+            None => Progress::Unknown(shard.len(self.tenant) as u64),
+            Some(position) => Progress::Following {
+                position,
+                has_documents: self.epoch(shard.partition()) == Some(position.epoch),
+                lacks_memory: position.unread + position.stale > 0 && self.lacks_memory(pool),
+            },
         }
-        let following = self.subscription(shard.partition()).and_then(|subscription| {
-            let position = shard.feed_position(self.tenant, pool, &subscription)?;
-            Some(Progress::Following(subscription, position))
-        });
-        following.unwrap_or(Progress::Unsubscribed(shard.len(self.tenant) as u64))
-    }
-
-    fn progress(&self, locked: &LockedPartition) -> Progress {
-        let Some(replica) = locked.replica.as_ref().filter(|replica| replica.as_primary().is_some()) else {
-            return Progress::NotPrimary;
-        };
-        replica.pools.get(self.tenant).map_or(Progress::Empty, |pool| self.progress_in(&replica.shard, pool))
-    }
-
-    /// Locks a partition, unless it is [`Progress::Busy`].
-    fn lock<'p>(&self, partitions: &Partitions, partition: &'p Partition) -> Option<PartitionGuard<'p>> {
-        partition.lock_unless_busy().filter(|locked| {
-            let locks = &locked.locks;
-            !locked.is_occupied()
-                && (locks.is_empty()
-                    || !locks.blocks(self.tenant, &LockScope::all(), partitions.clock.mono_us()))
-        })
-    }
-
-    /// Does one step on each partition that needs it, and one on the graphs. Returns true if work is left.
-    pub(super) async fn maintain(&self, partitions: &Partitions, memory: &Memory) -> bool {
-        let mut has_more = false;
-        let mut backlog = 0;
-        for partition in partitions.all() {
-            let progress =
-                self.lock(partitions, partition).map_or(Progress::Busy, |locked| self.progress(&locked));
-            let has_sizes =
-                lock(&self.subscribers).get(&partition.id).map(|subscriber| !subscriber.sizes.is_empty());
-            let needs_step = match &progress {
-                Progress::Busy => false,
-                Progress::NotPrimary | Progress::Empty => has_sizes.is_some(),
-                Progress::Unsubscribed(_) => true,
-                Progress::Following(_, position) => {
-                    has_sizes == Some(true) || position.backlog > 0 && !position.lacks_memory
-                }
-            };
-            backlog += progress.backlog();
-            if needs_step {
-                has_more |= self.step(partitions, memory, partition).await.backlog() > 0;
-                tokio::task::yield_now().await;
-            }
-        }
-        let followed: Vec<PartitionId> = lock(&self.subscribers).keys().copied().collect();
-        let contents = self.contents.read().await;
-        let mut summary = contents.summary(&followed);
-        summary.backlog = backlog;
-        *lock(&self.recent_summary) = summary;
-        // Searches wait for a backlog, and not for the graphs.
-        if !contents.needs_maintenance() || has_more && backlog > LARGE_BACKLOG {
-            return has_more;
-        }
-        drop(contents);
-        let mut contents = self.contents.write().await;
-        block_in_place(|| contents.maintain());
-        true
     }
 
     /// Indexes some of the keys that have changed in a partition, and returns how far that has got.
-    pub(crate) async fn step(
-        &self,
-        partitions: &Partitions,
-        memory: &Memory,
-        partition: &Partition,
-    ) -> Progress {
-        let mut contents = self.contents.write().await;
-        let (taken, progress) = {
-            let Some(mut locked) = self.lock(partitions, partition) else { return Progress::Busy };
-            (self.take(partition.id, &mut locked), self.progress(&locked))
+    pub(crate) async fn step(&self, indexes: &Indexes, partition: &Partition) -> Progress {
+        let mut contents = self.shared.contents.write().await;
+        let mut is_reset = false;
+        let taken = indexes.with_primary(self.tenant, partition, |shard, pool, tenant| {
+            // The latest definition says which fields to take, because the scan may already list keys for it.
+            let latest = tenant.by_id.get(&self.subscription.id)?;
+            let epoch = shard.feed_position(self.tenant, &self.totals, &latest.subscription)?.epoch;
+            let documents =
+                shard.take_documents(self.tenant, pool, &latest.subscription, !latest.lacks_memory(pool));
+            is_reset = self.leave(partition.id, Some(epoch));
+            if !documents.is_empty() {
+                lock(&self.shared.readers).entry(partition.id).or_insert(Reader { epoch, sizes: Vec::new() });
+            }
+            Some((documents, latest.schema.clone(), self.progress_in(shard, pool)))
+        });
+        let (documents, progress) = match taken {
+            Err(Unavailable::Busy) => return Progress::Unavailable(Unavailable::Busy),
+            Ok(Some((documents, schema, progress))) => {
+                contents.extend(&schema);
+                (documents, progress)
+            }
+            Ok(None) | Err(Unavailable::NotPrimary) => {
+                is_reset = self.leave(partition.id, None);
+                (Vec::new(), Progress::Unavailable(Unavailable::NotPrimary))
+            }
         };
         let size_bytes: usize =
-            taken.documents.iter().flat_map(|(_, stored)| stored).map(StoredDocument::size_bytes).sum();
-        let is_quick = !taken.is_reset
-            && taken.documents.len() <= MAX_INLINE_DOCUMENTS
-            && size_bytes <= MAX_INLINE_BYTES;
-        let mut apply = || self.apply(&mut contents, partition.id, &taken);
+            documents.iter().flat_map(|(_, stored)| stored).map(StoredDocument::size_bytes).sum();
+        let is_quick = !is_reset && documents.len() <= MAX_INLINE_DOCUMENTS && size_bytes <= MAX_INLINE_BYTES;
+        let mut apply = || {
+            if is_reset {
+                contents.remove_partition(partition.id);
+            }
+            self.apply(&mut contents, partition.id, &documents);
+            contents.hide_expired(indexes.partitions.now().steady.steady_ms);
+        };
         if is_quick {
             apply()
         } else {
             block_in_place(apply)
         }
         drop(contents);
-        if self.charge(partitions, partition) == Some(true)
-            && let Some(pending) = memory.begin_eviction(self.tenant, size_bytes, partitions.clock.mono_us())
+        indexes.note_step(self, documents.len());
+        if self.charge(indexes, partition)
+            && let Some(pending) =
+                indexes.memory.begin_eviction(self.tenant, size_bytes, indexes.partitions.clock.mono_us())
         {
-            memory.finish_eviction(pending).await;
+            indexes.memory.finish_eviction(pending).await;
         }
         progress
     }
 
-    fn take(&self, id: PartitionId, locked: &mut LockedPartition) -> Taken {
-        let progress = self.progress(locked);
-        let mut subscribers = lock(&self.subscribers);
-        let is_reset = !matches!(progress, Progress::Following(..)) && subscribers.remove(&id).is_some();
-        let mut taken = Taken { is_reset, documents: Vec::new() };
-        if matches!(progress, Progress::Following(..) | Progress::Unsubscribed(_))
-            && let Some(replica) = &mut locked.replica
-            && let Some(pool) = replica.pools.get(self.tenant)
-        {
-            let subscriber = subscribers.entry(id).or_insert_with(|| self.subscribe(&mut replica.shard));
-            let subscription = subscriber.subscription.clone();
-            drop(subscribers);
-            taken.documents = replica.shard.take_documents(self.tenant, pool, &subscription);
-        }
-        taken
+    /// Stops reading a partition unless its documents are of the epoch `current`. Returns true if they have to be removed.
+    fn leave(&self, partition: PartitionId, current: Option<u64>) -> bool {
+        let mut readers = lock(&self.shared.readers);
+        readers.get(&partition).is_some_and(|reader| Some(reader.epoch) != current)
+            && readers.remove(&partition).is_some()
     }
 
-    /// Charges the sizes that are known. Returns whether the tenant is over its budget then.
-    fn charge(&self, partitions: &Partitions, partition: &Partition) -> Option<bool> {
-        let mut locked = self.lock(partitions, partition)?;
-        let replica = locked.replica.as_mut()?;
-        let pool = replica.pools.get(self.tenant)?;
-        let mut subscribers = lock(&self.subscribers);
-        let Subscriber { subscription, sizes } = subscribers.get_mut(&partition.id)?;
-        replica.shard.charge_documents(self.tenant, pool, subscription, &std::mem::take(sizes));
-        Some(is_over_budget(pool))
-    }
-
-    fn subscribe(&self, shard: &mut Shard) -> Subscriber {
-        let subscription = Arc::new(Subscription {
-            is_json: self.schema.source == Source::Json,
-            prefixes: self.schema.prefixes.clone(),
-            fields: self.schema.stored_fields(),
-        });
-        shard.subscribe(self.tenant, &subscription);
-        Subscriber { subscription, sizes: Vec::new() }
-    }
-
-    fn apply(&self, contents: &mut Index, partition: PartitionId, taken: &Taken) {
-        if taken.is_reset {
-            contents.remove_partition(partition);
-        }
+    fn apply(
+        &self,
+        contents: &mut Index,
+        partition: PartitionId,
+        documents: &[(Bytes, Option<StoredDocument>)],
+    ) {
         let mut sizes = Vec::new();
-        for (key, stored) in &taken.documents {
+        for (key, stored) in documents {
             match stored {
                 Some(stored) => sizes.push((key.clone(), contents.set(partition, key, to_document(stored)))),
                 None => contents.remove(partition, key),
             }
         }
-        if let Some(subscriber) = lock(&self.subscribers).get_mut(&partition) {
-            subscriber.sizes.extend(sizes);
+        if let Some(reader) = lock(&self.shared.readers).get_mut(&partition) {
+            reader.sizes.extend(sizes);
         }
+    }
+
+    /// Charges the sizes that are known. Returns true if the tenant is over its budget then.
+    fn charge(&self, indexes: &Indexes, partition: &Partition) -> bool {
+        let charged = indexes.with_primary(self.tenant, partition, |shard, pool, _| {
+            let sizes = lock(&self.shared.readers)
+                .get_mut(&partition.id)
+                .map(|reader| std::mem::take(&mut reader.sizes));
+            shard.charge_documents(self.tenant, pool, self.subscription.id, &sizes.unwrap_or_default());
+            is_over_budget(pool)
+        });
+        charged == Ok(true)
+    }
+
+    /// Charges what a busy partition has left, and updates the summary. Returns true if that has to be repeated later.
+    pub(super) async fn tidy(&self, indexes: &Indexes, backlog: u64) -> bool {
+        let uncharged: Vec<PartitionId> = lock(&self.shared.readers)
+            .iter()
+            .filter(|(_, reader)| !reader.sizes.is_empty())
+            .map(|(id, _)| *id)
+            .collect();
+        for partition in uncharged.iter().filter_map(|id| indexes.partitions.get(*id)) {
+            self.charge(indexes, partition);
+        }
+        let followed: Vec<PartitionId> = lock(&self.shared.readers).keys().copied().collect();
+        let mut summary = self.shared.contents.read().await.summary(&followed);
+        summary.backlog = backlog;
+        *lock(&self.shared.recent_summary) = summary;
+        !uncharged.is_empty() || backlog > 0
+    }
+
+    /// Does one step of the work on which no search depends. Returns false if there is none.
+    pub(super) async fn maintain(&self) -> bool {
+        if !self.shared.contents.read().await.needs_maintenance() {
+            return false;
+        }
+        let mut contents = self.shared.contents.write().await;
+        block_in_place(|| contents.maintain());
+        true
     }
 }

@@ -2,106 +2,285 @@
 //!
 //! A write only queues its key in the shard's feed. The index follows in the background, or when a search needs it to.
 
+mod background;
 mod local;
 
 pub use local::LocalIndex;
 pub(crate) use local::{Progress, to_document};
 
-use crate::{memory::Memory, partitions::Partitions, threads::free_in_background};
-use predis_search::Schema;
-use predis_types::{TenantId, lock};
+use crate::{
+    memory::Memory,
+    partitions::{LockScope, Partition, Partitions},
+    threads::free_in_background,
+};
+use local::Origin;
+use predis_policy::Pool;
+use predis_shard::{Catalog, FeedTotals, Shard};
+use predis_types::{PartitionId, TenantId, index_alias, lock};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+
+/// A document's size in the index is known only once it is indexed, and may be many times the assumed one. So the documents that wait
+/// may have this many bytes, or the free memory divided by this number, before their writers wait.
+const MIN_QUEUED_BYTES: u64 = 128 << 10;
+const FREE_MEMORY_DIVISOR: u64 = 32;
+
+/// A writer waits in steps of this length, for as long as each brings progress, but at most this many times.
+const WRITER_POLL: Duration = Duration::from_millis(2);
+const MAX_WRITER_POLLS: usize = 100;
+
+/// The polls without progress after which the indexer counts as blocked, for example by a long search.
+const MAX_IDLE_POLLS: usize = 10;
+
+/// Why a partition cannot be indexed now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unavailable {
+    /// This node is not its primary, or the index was dropped.
+    NotPrimary,
+    /// It is in the middle of an operation, whose writes must not be seen yet.
+    Busy,
+}
+
+/// The indexes of one tenant, as of one version of the cluster metadata.
+struct TenantIndexes {
+    catalog: Arc<Catalog>,
+    by_name: BTreeMap<Arc<str>, Arc<LocalIndex>>,
+    by_id: BTreeMap<u64, Arc<LocalIndex>>,
+    /// The aliases, and the definitions that this release cannot parse.
+    others: BTreeMap<Arc<str>, Arc<[String]>>,
+    /// See [`LocalIndex`]. All versions share this field and the next.
+    settled_revision: Arc<AtomicU64>,
+    /// The epoch of each partition's feeds at the last poll.
+    epochs: Arc<Mutex<BTreeMap<PartitionId, u64>>>,
+}
+
+impl TenantIndexes {
+    fn is_empty(&self) -> bool {
+        self.by_name.is_empty() && self.others.is_empty()
+    }
+
+    fn definition(&self, name: &str) -> Option<&Arc<[String]>> {
+        self.by_name.get(name).map(|index| &index.definition).or(self.others.get(name))
+    }
+}
+
+/// The definitions of one tenant's indexes and aliases, by name.
+pub type Definitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// All indexes of this node.
 pub struct Indexes {
     partitions: Arc<Partitions>,
     memory: Arc<Memory>,
-    all: Mutex<BTreeMap<(TenantId, String), Arc<LocalIndex>>>,
     /// The tenants that have indexes, or whose shards may still have the feeds of former ones.
-    tenants: watch::Sender<BTreeSet<TenantId>>,
+    tenants: Mutex<BTreeMap<TenantId, Arc<TenantIndexes>>>,
+    /// The definitions that `tenants` was made from.
+    configured: Mutex<BTreeMap<TenantId, Arc<Definitions>>>,
+    has_tenants: watch::Sender<bool>,
+    totals: Arc<FeedTotals>,
+    /// The indexes that have changed since the background work last found them idle.
+    changed: Mutex<BTreeMap<TenantId, BTreeSet<u64>>>,
+    /// The number of documents that have been taken from feeds, and its value when the indexer was last found to be blocked.
+    taken: AtomicU64,
+    blocked_at: AtomicU64,
+    waiting_writer: Notify,
 }
 
 impl Indexes {
     pub(crate) fn new(partitions: Arc<Partitions>, memory: Arc<Memory>) -> Indexes {
-        Indexes { partitions, memory, all: Mutex::default(), tenants: watch::Sender::default() }
+        Indexes {
+            partitions,
+            memory,
+            tenants: Mutex::default(),
+            configured: Mutex::default(),
+            has_tenants: watch::Sender::default(),
+            totals: Arc::default(),
+            changed: Mutex::default(),
+            taken: AtomicU64::new(0),
+            blocked_at: AtomicU64::new(u64::MAX),
+            waiting_writer: Notify::new(),
+        }
     }
 
-    /// Makes these the only indexes, each given by its tenant, its name and its definition. One whose definition has changed is
-    /// built again. Returns the names of those that this release cannot parse.
-    pub fn configure<'a>(
-        &self,
-        wanted: impl Iterator<Item = (TenantId, &'a str, &'a [String])>,
-    ) -> Vec<&'a str> {
-        let mut all = lock(&self.all);
-        let mut previous = std::mem::take(&mut *all);
+    /// Makes these the only indexes. The first build of a new one waits for memory if `may_pause` is set. Returns the names of the new
+    /// ones that this release cannot parse.
+    pub fn configure(&self, wanted: &BTreeMap<TenantId, Arc<Definitions>>, may_pause: bool) -> Vec<Arc<str>> {
+        let mut configured = lock(&self.configured);
         let mut invalid = Vec::new();
-        for (tenant, name, definition) in wanted {
-            let key = (tenant, name.to_owned());
-            if previous.get(&key).is_some_and(|index| index.schema.digest == Schema::digest_of(definition)) {
-                all.extend(previous.remove_entry(&key));
-            } else if let Ok(schema) = Schema::parse(definition) {
-                all.insert(key, Arc::new(LocalIndex::new(tenant, schema)));
-                self.tenants.send_if_modified(|tenants| tenants.insert(tenant));
-            } else {
-                invalid.push(name);
+        let none = Arc::default();
+        for id in configured.keys().chain(wanted.keys()).copied().collect::<BTreeSet<_>>() {
+            let definitions = wanted.get(&id).unwrap_or(&none);
+            if configured.get(&id).is_some_and(|present| Arc::ptr_eq(present, definitions)) {
+                continue;
             }
-        }
-        if !previous.is_empty() {
+            let previous = lock(&self.tenants).get(&id).cloned();
+            let next = self.build(id, previous.as_deref(), definitions, may_pause, &mut invalid);
+            lock(&self.tenants).insert(id, Arc::new(next));
+            self.has_tenants.send_replace(true);
+            // Writes count against the budget with their size in the index only from here on.
+            for partition in self.partitions.all() {
+                let _ = self.with_primary(id, partition, |_, _, _| ());
+            }
             free_in_background(Box::new(previous));
         }
+        configured.clone_from(wanted);
         invalid
     }
 
-    /// Returns one of a tenant's indexes.
-    pub fn get(&self, tenant: TenantId, name: &str) -> Option<Arc<LocalIndex>> {
-        lock(&self.all).get(&(tenant, name.to_owned())).cloned()
+    fn build(
+        &self,
+        tenant: TenantId,
+        previous: Option<&TenantIndexes>,
+        definitions: &Definitions,
+        may_pause: bool,
+        invalid: &mut Vec<Arc<str>>,
+    ) -> TenantIndexes {
+        let settled_revision = previous.map(|previous| previous.settled_revision.clone()).unwrap_or_default();
+        let mut by_name = Vec::new();
+        let mut others = BTreeMap::new();
+        for (name, definition) in definitions {
+            let known = previous.and_then(|previous| previous.by_name.get(name));
+            let is_same = |other: &Arc<[String]>| Arc::ptr_eq(other, definition) || other == definition;
+            let index = match known {
+                Some(known) if is_same(&known.definition) => Some(known.clone()),
+                _ if index_alias::target(definition).is_some() => None,
+                _ if previous.and_then(|previous| previous.definition(name)).is_some_and(is_same) => None,
+                _ => {
+                    let previous = known.map(|known| &**known);
+                    let origin = Origin {
+                        tenant,
+                        totals: &self.totals,
+                        settled_revision: &settled_revision,
+                        may_pause,
+                        previous,
+                    };
+                    let index = LocalIndex::new(definition, origin);
+                    invalid.extend(index.is_none().then(|| name.clone()));
+                    index.map(Arc::new)
+                }
+            };
+            match index {
+                Some(index) => by_name.push((name.clone(), index)),
+                None => drop(others.insert(name.clone(), definition.clone())),
+            }
+        }
+        TenantIndexes {
+            catalog: Arc::new(Catalog::new(
+                by_name.iter().map(|(_, index)| &index.subscription),
+                self.totals.clone(),
+            )),
+            by_id: by_name.iter().map(|(_, index)| (index.subscription.id, index.clone())).collect(),
+            by_name: by_name.into_iter().collect(),
+            others,
+            settled_revision,
+            epochs: previous.map(|previous| previous.epochs.clone()).unwrap_or_default(),
+        }
     }
 
-    /// Returns all indexes, by tenant and name.
-    pub fn all(&self) -> BTreeMap<(TenantId, String), Arc<LocalIndex>> {
-        lock(&self.all).clone()
+    /// Stops polling a tenant that has no indexes and no feeds, unless it has gained an index meanwhile.
+    fn forget(&self, id: TenantId) {
+        let mut tenants = lock(&self.tenants);
+        tenants.retain(|other, tenant| *other != id || !tenant.is_empty());
+        self.has_tenants.send_replace(!tenants.is_empty());
+    }
+
+    /// Returns one of a tenant's indexes and its name, given that name or an alias.
+    pub fn get(&self, tenant: TenantId, name: &str) -> Option<(Arc<str>, Arc<LocalIndex>)> {
+        let tenant = lock(&self.tenants).get(&tenant)?.clone();
+        let name =
+            tenant.others.get(name).and_then(|definition| index_alias::target(definition)).unwrap_or(name);
+        tenant.by_name.get_key_value(name).map(|(name, index)| (name.clone(), index.clone()))
+    }
+
+    /// Returns a tenant's indexes by name.
+    pub fn of(&self, tenant: TenantId) -> BTreeMap<Arc<str>, Arc<LocalIndex>> {
+        let tenant = lock(&self.tenants).get(&tenant).cloned();
+        tenant.map(|tenant| tenant.by_name.clone()).unwrap_or_default()
     }
 
     /// Waits until [`Indexes::maintain`] may have anything to do.
     pub async fn wait_for_any(&self) {
-        let _ = self.tenants.subscribe().wait_for(|tenants| !tenants.is_empty()).await;
+        let _ = self.has_tenants.subscribe().wait_for(|has_tenants| *has_tenants).await;
     }
 
-    /// Does one step of the work of each index on each partition. Returns true if another call should follow at once.
-    pub async fn maintain(&self) -> bool {
-        let mut has_more = false;
-        for index in self.all().into_values() {
-            has_more |= index.maintain(&self.partitions, &self.memory).await;
-        }
-        let tenants = self.tenants.borrow().clone();
-        for tenant in tenants.into_iter().filter(|tenant| !self.remove_ended_feeds(*tenant)) {
-            // The lock keeps `configure` from adding an index between the check and the removal.
-            let all = lock(&self.all);
-            if all.keys().all(|(owner, _)| *owner != tenant) {
-                self.tenants.send_if_modified(|tenants| tenants.remove(&tenant));
-            }
-        }
-        has_more
+    /// Waits until a writer waits for [`Indexes::maintain`].
+    pub async fn wait_for_writer(&self) {
+        self.waiting_writer.notified().await;
     }
 
-    /// Frees the feeds that no index reads any more. Returns true if the tenant may have any other feed.
-    fn remove_ended_feeds(&self, tenant: TenantId) -> bool {
-        let mut may_have_feeds = false;
-        for partition in self.partitions.all() {
-            let Some(mut locked) = partition.lock_unless_busy().filter(|locked| !locked.is_occupied()) else {
-                may_have_feeds = true;
-                continue;
-            };
-            if let Some(replica) = &mut locked.replica
-                && let Some(pool) = replica.pools.get(tenant)
-            {
-                may_have_feeds |= replica.shard.remove_ended_feeds(tenant, pool);
+    /// Locks a partition, and runs `work` once its feeds are those of the tenant's latest indexes. A partition that is not to be indexed
+    /// loses its feeds instead.
+    fn with_primary<R>(
+        &self,
+        id: TenantId,
+        partition: &Partition,
+        work: impl FnOnce(&mut Shard, &Pool, &TenantIndexes) -> R,
+    ) -> Result<R, Unavailable> {
+        let mut locked = partition.lock_unless_busy().ok_or(Unavailable::Busy)?;
+        let now = self.partitions.now();
+        if locked.is_occupied()
+            || !locked.locks.is_empty() && locked.locks.blocks(id, &LockScope::all(), now.mono_us)
+        {
+            return Err(Unavailable::Busy);
+        }
+        let replica = locked.replica.as_mut().ok_or(Unavailable::NotPrimary)?;
+        // They are read under the partition's lock, so no shard ever goes back to an older catalog.
+        let tenant = lock(&self.tenants).get(&id).filter(|tenant| !tenant.by_id.is_empty()).cloned();
+        let pools = self.memory.tenants.load();
+        let Some((tenant, pool)) = tenant.zip(pools.pool(id)).filter(|_| replica.as_primary().is_some())
+        else {
+            if let Some(pool) = replica.pools.get(id) {
+                replica.shard.detach_catalog(id, pool);
+            }
+            return Err(Unavailable::NotPrimary);
+        };
+        let (shard, cx) = replica.shard_and_context(id, pool, now, 0);
+        shard.attach_catalog(&cx, &tenant.catalog);
+        Ok(work(shard, cx.pool, &tenant))
+    }
+
+    /// Records that an index has taken some documents, or has other work left.
+    fn note_step(&self, index: &LocalIndex, documents: usize) {
+        self.taken.fetch_add(documents as u64, Relaxed);
+        lock(&self.changed).entry(index.tenant).or_default().insert(index.subscription.id);
+    }
+
+    /// Returns true if so many written documents wait to be indexed that they could take a tenant with this pool over its budget.
+    #[inline]
+    pub(crate) fn is_behind(&self, pool: &Pool) -> bool {
+        let queued_bytes = self.totals.queued_bytes.load(Relaxed);
+        queued_bytes > MIN_QUEUED_BYTES
+            && queued_bytes > pool.budget().saturating_sub(pool.used()) / FREE_MEMORY_DIVISOR
+    }
+
+    /// Delays a writer of documents until the indexer has caught up, unless that is blocked.
+    pub(crate) async fn wait_until_caught_up(&self, tenant: TenantId) {
+        let mut idle_polls = 0;
+        for _ in 0..MAX_WRITER_POLLS {
+            let taken = self.taken.load(Relaxed);
+            let is_behind = self.memory.tenants.load().pool(tenant).is_some_and(|pool| self.is_behind(pool));
+            if !is_behind || taken == self.blocked_at.load(Relaxed) {
+                return;
+            }
+            self.waiting_writer.notify_one();
+            tokio::time::sleep(WRITER_POLL).await;
+            idle_polls = if self.taken.load(Relaxed) == taken { idle_polls + 1 } else { 0 };
+            if idle_polls == MAX_IDLE_POLLS {
+                self.blocked_at.store(taken, Relaxed);
             }
         }
-        may_have_feeds
+    }
+}
+
+impl Drop for Indexes {
+    /// The shards may outlive this incarnation of the node.
+    fn drop(&mut self) {
+        self.totals.is_closed.store(true, Relaxed);
     }
 }

@@ -1,6 +1,7 @@
 //! The index of one field, of any type.
 
 use super::numbers::Numbers;
+use super::points::Points;
 use super::terms::Terms;
 use crate::document::FieldValue;
 use crate::results::SortKey;
@@ -21,6 +22,7 @@ const ROW_BYTES: usize = 40;
 pub(super) struct FieldIndex {
     pub(super) terms: Terms,
     pub(super) numbers: Numbers,
+    pub(super) points: Points,
     pub(super) vectors: Option<Vectors>,
     /// The documents that have the field.
     pub(super) present: RoaringBitmap,
@@ -33,6 +35,7 @@ impl FieldIndex {
         FieldIndex {
             terms: Terms::new((field.is_text() && !field.has(FieldFlag::NoStem)).then_some(schema.language)),
             numbers: Numbers::default(),
+            points: Points::default(),
             vectors: if let FieldKind::Vector(options) = field.kind {
                 Some(Vectors::new(options))
             } else {
@@ -47,11 +50,12 @@ impl FieldIndex {
     pub(super) fn set(&mut self, schema: &Schema, field: &Field, id: DocId, value: &FieldValue<'_>) -> usize {
         let value_bytes = match value {
             FieldValue::Missing => {
-                self.remove(id);
+                self.remove(field, id);
                 return ROW_BYTES;
             }
             FieldValue::Numbers(numbers) => self.numbers.set(id, numbers),
-            FieldValue::Vector(values) => self.vectors.as_mut().map_or(0, |vectors| vectors.set(id, values)),
+            FieldValue::Points(points) => self.points.set(id, points),
+            FieldValue::Vectors(values) => self.vectors.as_mut().map_or(0, |vectors| vectors.set(id, values)),
             FieldValue::Strings(strings) => {
                 let sort_text = strings.first().map(|text| sort_text(field, text));
                 let sort_bytes = sort_text.as_ref().map_or(0, |text| text.len().next_multiple_of(16));
@@ -87,17 +91,18 @@ impl FieldIndex {
         }
     }
 
-    pub(super) fn remove(&mut self, id: DocId) {
+    pub(super) fn remove(&mut self, field: &Field, id: DocId) {
         if !self.present.remove(id) {
             return;
         }
-        if let Some(vectors) = &mut self.vectors {
-            vectors.remove(id);
-        } else if let Some(sort_text) = self.sort_texts.get_mut(id as usize) {
-            *sort_text = None;
-            self.terms.remove(id);
-        } else {
-            self.numbers.set(id, &[]);
+        match field.kind {
+            FieldKind::Vector(_) => self.vectors.iter_mut().for_each(|vectors| vectors.remove(id)),
+            FieldKind::Numeric => _ = self.numbers.set(id, &[]),
+            FieldKind::Geo => _ = self.points.set(id, &[]),
+            FieldKind::Text { .. } | FieldKind::Tag { .. } => {
+                self.sort_texts[id as usize] = None;
+                self.terms.remove(id);
+            }
         }
     }
 
@@ -110,14 +115,10 @@ impl FieldIndex {
     }
 }
 
-/// As in Redis, only a SORTABLE field of a hash is sorted without regard to case.
 fn sort_text(field: &Field, text: &[u8]) -> Box<[u8]> {
     if !field.has(FieldFlag::Sortable) {
         text[..text.len().min(SORT_PREFIX_BYTES)].into()
-    } else if field.path.is_some()
-        || field.has(FieldFlag::Unnormalized)
-        || field.has(FieldFlag::CaseSensitive)
-    {
+    } else if field.has(FieldFlag::Unnormalized) {
         text.into()
     } else {
         lowercase(text.to_vec()).into()

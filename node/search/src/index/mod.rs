@@ -3,13 +3,16 @@
 mod evaluate;
 mod field;
 mod numbers;
+mod points;
+mod proximity;
 mod score;
 mod terms;
 
-pub use evaluate::Match;
+pub use evaluate::{Match, Selection};
 pub use score::Statistics;
 
 use crate::document::FieldValue;
+use crate::vector::Vectors;
 use crate::{DocId, Document, Schema, Summary, row_of};
 use bytes::Bytes;
 use field::FieldIndex;
@@ -20,11 +23,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The memory of a document besides its key and its fields.
-const DOCUMENT_BYTES: usize = 176;
+const DOCUMENT_BYTES: usize = 192;
 
-/// What one call of [`Index::maintain`] does. Either takes a few milliseconds.
+/// The most documents that one call of [`Index::maintain`] frees, and that one of [`Index::hide_expired`] hides.
 const PURGES_PER_STEP: usize = 32;
-const LINKS_PER_STEP: usize = 8;
+const EXPIRIES_PER_STEP: usize = 4096;
 
 /// The part of an index that a search covers.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +47,9 @@ struct Entry {
     /// The number of words in its TEXT fields.
     length: u64,
     size_bytes: u64,
+    /// The values of [`Index::changes`] when the key got this number, and when it was last set.
+    added_at: u64,
+    changed_at: u64,
 }
 
 /// The documents of one partition, and the sums over their entries.
@@ -66,7 +72,11 @@ pub struct Index {
     dead: RoaringBitmap,
     /// The unused numbers below the length of `entries`.
     free: RoaringBitmap,
+    /// The documents that have an expiry time, except for those in `expired`.
     by_expiry: BTreeSet<(u64, DocId)>,
+    expired: RoaringBitmap,
+    /// The number of times that a document was set.
+    changes: u64,
     fields: Vec<FieldIndex>,
     /// Only the fields about failures are set.
     failures: Summary,
@@ -82,9 +92,26 @@ impl Index {
             dead: RoaringBitmap::new(),
             free: RoaringBitmap::new(),
             by_expiry: BTreeSet::new(),
+            expired: RoaringBitmap::new(),
+            changes: 0,
             fields: schema.fields.iter().map(|field| FieldIndex::new(&schema, field)).collect(),
             failures: Summary::default(),
             schema,
+        }
+    }
+
+    /// Returns true unless `schema` has fields that the index lacks.
+    pub fn has_fields_of(&self, schema: &Schema) -> bool {
+        self.fields.len() >= schema.fields.len()
+    }
+
+    /// Adds the further fields of a schema that begins like the present one. A document has them once it is set again.
+    pub fn extend(&mut self, schema: &Arc<Schema>) {
+        if !self.has_fields_of(schema) {
+            self.fields.extend(
+                schema.fields[self.fields.len()..].iter().map(|field| FieldIndex::new(schema, field)),
+            );
+            self.schema = schema.clone();
         }
     }
 
@@ -115,7 +142,11 @@ impl Index {
         values: &[FieldValue<'_>],
     ) -> u64 {
         // A document keeps its number, so an unchanged vector keeps its place in the graph.
-        let id = self.unlist(partition, key).or(self.free.min()).unwrap_or(self.entries.len() as DocId);
+        let known = self.unlist(partition, key);
+        let id = known.or(self.free.min()).unwrap_or(self.entries.len() as DocId);
+        self.changes += 1;
+        let changed_at = self.changes;
+        let added_at = known.map_or(changed_at, |id| self.entries[id as usize].added_at);
         self.free.remove(id);
         self.clear_entry(id);
         let mut length = 0;
@@ -135,7 +166,8 @@ impl Index {
         self.live.insert(id);
         let Document { version, expire_at_ms, .. } = document;
         self.by_expiry.extend(expire_at_ms.map(|at_ms| (at_ms, id)));
-        self.entries[id as usize] = Entry { key, partition, version, expire_at_ms, length, size_bytes };
+        self.entries[id as usize] =
+            Entry { key, partition, version, expire_at_ms, length, size_bytes, added_at, changed_at };
         size_bytes
     }
 
@@ -152,7 +184,8 @@ impl Index {
         self.live -= &removed.documents;
         self.dead |= removed.documents;
         if self.live.is_empty() {
-            *self = Index { failures: std::mem::take(&mut self.failures), ..Index::new(self.schema.clone()) };
+            let failures = std::mem::take(&mut self.failures);
+            *self = Index { failures, changes: self.changes, ..Index::new(self.schema.clone()) };
         }
     }
 
@@ -170,46 +203,59 @@ impl Index {
     fn clear_entry(&mut self, id: DocId) {
         if let Some(at_ms) = std::mem::take(row_of(&mut self.entries, id)).expire_at_ms {
             self.by_expiry.remove(&(at_ms, id));
+            self.expired.remove(id);
         }
     }
 
     fn purge(&mut self, id: DocId) {
-        self.fields.iter_mut().for_each(|field| field.remove(id));
+        self.schema.fields.iter().zip(&mut self.fields).for_each(|(field, index)| index.remove(field, id));
         self.clear_entry(id);
         self.dead.remove(id);
         self.free.insert(id);
     }
 
-    /// Returns true if [`Index::maintain`] has work to do.
-    pub fn needs_maintenance(&self) -> bool {
-        !self.dead.is_empty() || self.unlinked_vectors() > 0
+    /// Hides some of the documents that have expired, so that no search has to collect them. Their keys may be deleted much later.
+    pub fn hide_expired(&mut self, now_ms: u64) {
+        for _ in 0..EXPIRIES_PER_STEP {
+            let Some(&(_, id)) = self.by_expiry.first().filter(|(at_ms, _)| *at_ms < now_ms) else { return };
+            self.by_expiry.pop_first();
+            self.expired.insert(id);
+        }
     }
 
-    /// Does a few milliseconds of the work on which no search waits: freeing removed partitions, and linking vectors.
+    /// Returns true if [`Index::maintain`] has work to do.
+    pub fn needs_maintenance(&self) -> bool {
+        !self.dead.is_empty() || self.vectors().any(|vectors| backlog_of(vectors) > 0)
+    }
+
+    /// Does about a millisecond of the work on which no search depends: freeing removed partitions, and changing graphs.
     pub fn maintain(&mut self) {
         if !self.dead.is_empty() {
             let purged: Vec<DocId> = self.dead.iter().take(PURGES_PER_STEP).collect();
             return purged.into_iter().for_each(|id| self.purge(id));
         }
-        for _ in 0..LINKS_PER_STEP {
-            let graphs = self.fields.iter_mut().filter_map(|field| field.vectors.as_mut());
-            if !graphs.max_by_key(|vectors| vectors.unlinked_len()).is_some_and(|vectors| vectors.link_next())
-            {
-                return;
-            }
+        let all = self.fields.iter_mut().filter_map(|field| field.vectors.as_mut());
+        if let Some(vectors) = all.max_by_key(|vectors| backlog_of(vectors)) {
+            vectors.maintain();
         }
     }
 
-    fn unlinked_vectors(&self) -> u64 {
-        self.fields.iter().filter_map(|field| Some(field.vectors.as_ref()?.unlinked_len())).sum()
+    fn vectors(&self) -> impl Iterator<Item = &Vectors> {
+        self.fields.iter().filter_map(|field| field.vectors.as_ref())
     }
 
     /// Returns the state of some partitions, which are in ascending order. Expired documents count until they are removed.
     pub fn summary(&self, partitions: &[PartitionId]) -> Summary {
+        let text_fields = self.schema.fields.iter().zip(&self.fields).filter(|(field, _)| field.is_text());
         Summary {
             documents: self.listings(partitions).map(|listing| listing.ids.len() as u64).sum(),
             memory_bytes: self.listings(partitions).map(|listing| listing.size_bytes).sum(),
-            unlinked_vectors: self.unlinked_vectors(),
+            unlinked_vectors: self.vectors().map(Vectors::unlinked_len).sum(),
+            retired_vectors: self.vectors().map(Vectors::retired_len).sum(),
+            vector_bytes: self.vectors().map(Vectors::size_bytes).sum(),
+            changes: self.changes,
+            terms: text_fields.map(|(_, index)| index.terms.count()).sum(),
+            postings: self.fields.iter().map(|field| field.terms.postings).sum(),
             ..self.failures.clone()
         }
     }
@@ -222,6 +268,7 @@ impl Index {
     fn visible(&self, scope: Scope<'_>) -> Cow<'_, RoaringBitmap> {
         let mut hidden: RoaringBitmap =
             self.by_expiry.range(..(scope.now_ms, 0)).map(|(_, id)| *id).collect();
+        hidden |= &self.expired;
         for (partition, listing) in &self.partitions {
             if scope.partitions.binary_search(partition).is_err() {
                 hidden |= &listing.documents;
@@ -229,4 +276,8 @@ impl Index {
         }
         if hidden.is_empty() { Cow::Borrowed(&self.live) } else { Cow::Owned(&self.live - hidden) }
     }
+}
+
+fn backlog_of(vectors: &Vectors) -> u64 {
+    vectors.unlinked_len() + vectors.retired_len()
 }

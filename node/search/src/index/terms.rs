@@ -7,6 +7,7 @@ use crate::query::{Pattern, PatternKind};
 use crate::text::{is_within_edits, stem};
 use crate::{Budget, DocId, Error, row_of};
 use frostem::Algorithm;
+use predis_resp::glob_matches;
 use roaring::{MultiOps, RoaringBitmap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
@@ -43,6 +44,8 @@ pub(super) struct Terms {
     by_stem: BTreeSet<(Vec<u8>, TermId)>,
     /// The terms of each document.
     sequences: Vec<Box<[TermId]>>,
+    /// The sum of the numbers of documents of all terms.
+    pub(super) postings: u64,
 }
 
 impl Terms {
@@ -67,7 +70,7 @@ impl Terms {
         let mut size_bytes = size_of_val(&sequence[..]);
         for term in &present {
             let Term { text, documents } = &mut self.terms[*term as usize];
-            documents.insert(id);
+            self.postings += u64::from(documents.insert(id));
             size_bytes += POSTING_BYTES + (TERM_BYTES + text.len()) / documents.len() as usize;
         }
         let previous = std::mem::replace(row_of(&mut self.sequences, id), sequence.into());
@@ -96,7 +99,7 @@ impl Terms {
 
     fn release(&mut self, term: TermId, id: DocId) {
         let entry = &mut self.terms[term as usize];
-        entry.documents.remove(id);
+        self.postings -= u64::from(entry.documents.remove(id));
         if entry.documents.is_empty() {
             let text = std::mem::take(entry).text;
             if let Some(stem) = self.stem_of(&text) {
@@ -109,6 +112,24 @@ impl Terms {
 
     fn stem_of(&self, word: &[u8]) -> Option<Vec<u8>> {
         stem(self.language?, word)
+    }
+
+    /// Returns the number of different terms.
+    pub(super) fn count(&self) -> u64 {
+        self.ids.len() as u64
+    }
+
+    /// Returns how often a document has its most frequent term.
+    pub(super) fn max_frequency(&self, id: DocId) -> usize {
+        let mut terms: Vec<TermId> =
+            self.sequence(id).iter().copied().filter(|term| *term != BREAK).collect();
+        terms.sort_unstable();
+        terms.chunk_by(PartialEq::eq).map(<[TermId]>::len).max().unwrap_or(0)
+    }
+
+    /// Returns the terms of each string of a document.
+    pub(super) fn strings(&self, id: DocId) -> impl Iterator<Item = &[TermId]> {
+        self.sequence(id).split(|term| *term == BREAK)
     }
 
     pub(super) fn sequence(&self, id: DocId) -> &[TermId] {
@@ -140,6 +161,9 @@ impl Terms {
             PatternKind::Infix => {
                 let finder = memchr::memmem::Finder::new(text);
                 self.scan(TERM_WORK, budget, |term| finder.find(term).is_some())
+            }
+            PatternKind::Wildcard => {
+                self.scan(TERM_WORK + 16 * text.len() as u64, budget, |term| glob_matches(text, term))
             }
             PatternKind::Fuzzy(edits) => {
                 let characters = |text: &[u8]| String::from_utf8_lossy(text).chars().collect::<Vec<char>>();

@@ -5,9 +5,11 @@ mod scanner;
 mod values;
 mod vectors;
 
-pub(crate) use parse::{QueryOptions, parse};
+pub(crate) use parse::{QueryOptions, parse, parse_slop};
+pub(crate) use scanner::Scanner;
 pub(crate) use values::parse_bound;
 
+use crate::geo::Circle;
 use crate::vector::Effort;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -21,6 +23,8 @@ pub(crate) struct Query {
     pub(crate) vectors: Vec<VectorClause>,
     /// The number of neighbours that the KNN clause asks for.
     pub(crate) neighbours: Option<usize>,
+    /// One more than the position of the last field that the query names.
+    pub(crate) named_fields: usize,
 }
 
 /// A condition on documents.
@@ -43,6 +47,8 @@ pub(crate) enum Filter {
         fields: Arc<[usize]>,
         words: Vec<Pattern>,
     },
+    /// An intersection or a phrase whose words are near each other in one field.
+    Close(Proximity, Box<Filter>),
     Tags {
         field: usize,
         patterns: Vec<Pattern>,
@@ -50,6 +56,10 @@ pub(crate) enum Filter {
     Range {
         field: usize,
         bounds: Bounds,
+    },
+    Around {
+        field: usize,
+        circle: Circle,
     },
     Missing {
         field: usize,
@@ -60,6 +70,14 @@ pub(crate) enum Filter {
 }
 
 pub(crate) type Bounds = (Bound<f64>, Bound<f64>);
+
+/// How near each other the words of an intersection must be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Proximity {
+    /// The most other words between the first and the last of them. `None` is no limit.
+    pub(crate) slop: Option<usize>,
+    pub(crate) is_in_order: bool,
+}
 
 /// A condition on a word or a tag.
 #[derive(Debug)]
@@ -76,6 +94,8 @@ pub(crate) enum PatternKind {
     Prefix,
     Suffix,
     Infix,
+    /// A glob-style pattern.
+    Wildcard,
     /// Any word within this many edits.
     Fuzzy(usize),
 }
@@ -122,7 +142,7 @@ impl Filter {
             Filter::And(parts) | Filter::Or(parts) => {
                 parts.iter().for_each(|part| part.collect_words(weight, out))
             }
-            Filter::Optional(inner) => inner.collect_words(weight, out),
+            Filter::Optional(inner) | Filter::Close(_, inner) => inner.collect_words(weight, out),
             Filter::Weighted(factor, inner) => inner.collect_words(weight * factor, out),
             Filter::Word { fields, pattern } => out.push(ScoredWord { fields, pattern, weight }),
             Filter::Phrase { fields, words } => {
@@ -137,10 +157,23 @@ impl Filter {
         match self {
             Filter::And(parts) | Filter::Or(parts) => parts.iter().map(Filter::expense).max().unwrap_or(0),
             Filter::Not(inner) | Filter::Weighted(_, inner) => inner.expense(),
-            Filter::Range { .. } => 1,
-            Filter::Phrase { .. } | Filter::Keys(_) => 2,
+            Filter::Range { .. } | Filter::Around { .. } => 1,
+            Filter::Phrase { .. } | Filter::Close(..) | Filter::Keys(_) => 2,
             Filter::Near(_) => 3,
             _ => 0,
+        }
+    }
+
+    /// Requires the words of an intersection or a phrase to be near each other. It has no effect on any other clause.
+    pub(crate) fn with_proximity(self, proximity: Proximity) -> Filter {
+        match self {
+            _ if proximity == Proximity::default() => self,
+            Filter::And(_) => Filter::Close(proximity, self.into()),
+            Filter::Phrase { fields, words } if proximity.slop.is_some() => {
+                let words = words.into_iter().map(|pattern| Filter::Word { fields: fields.clone(), pattern });
+                Filter::And(words.collect()).with_proximity(Proximity { is_in_order: true, ..proximity })
+            }
+            other => other,
         }
     }
 

@@ -7,8 +7,8 @@
 //! A clause of only stop words is `None`, and the operators around it ignore it.
 
 use super::scanner::Scanner;
-use super::{Filter, Pattern, PatternKind, Query, VectorClause};
-use crate::args::non_negative;
+use super::{Filter, Pattern, PatternKind, Proximity, Query, VectorClause};
+use crate::args::{Args, non_negative, number};
 use crate::error::{Error, excerpt};
 use crate::schema::{FieldFlag, FieldKind, Schema};
 use crate::text::{lowercase, words};
@@ -30,6 +30,8 @@ pub(crate) struct QueryOptions {
     pub(crate) keeps_stop_words: bool,
     /// The fields in which words are looked for. It is empty for all TEXT fields.
     pub(crate) in_fields: Vec<Bytes>,
+    /// It applies to every intersection.
+    pub(crate) proximity: Proximity,
 }
 
 pub(super) struct Parser<'a> {
@@ -40,6 +42,7 @@ pub(super) struct Parser<'a> {
     /// The TEXT fields to which a word applies here.
     fields: Arc<[usize]>,
     depth: usize,
+    named_fields: usize,
 }
 
 type Clause = Result<Option<Filter>, Error>;
@@ -56,17 +59,33 @@ pub(crate) fn parse(schema: &Schema, text: &[u8], options: &QueryOptions) -> Res
         options,
         fields: (0..schema.fields.len()).filter(is_searched).collect(),
         depth: 0,
+        named_fields: options
+            .in_fields
+            .iter()
+            .filter_map(|name| schema.position(name))
+            .max()
+            .map_or(0, |last| last + 1),
     };
+    parser.scanner.skips_apostrophes = options.dialect == 1;
     let filter = if parser.scanner.skip_separators().is_some() { parser.expression()? } else { None };
     let neighbours = parser.scanner.accept_all(&["=>", "["]).then(|| parser.nearest()).transpose()?;
     if parser.scanner.peek().is_some() {
         return Err(parser.scanner.error("expected the end of the query"));
     }
-    Ok(Query { filter: filter.unwrap_or(Filter::Or(Vec::new())), vectors: parser.vectors, neighbours })
+    let Parser { vectors, named_fields, .. } = parser;
+    Ok(Query { filter: filter.unwrap_or(Filter::Or(Vec::new())), vectors, neighbours, named_fields })
 }
 
-fn combine(mut parts: Vec<Filter>, operator: fn(Vec<Filter>) -> Filter) -> Option<Filter> {
-    if parts.len() > 1 { Some(operator(parts)) } else { parts.pop() }
+/// Parses a slop. A negative one is no limit.
+pub(crate) fn parse_slop(text: &[u8]) -> Result<Option<usize>, Error> {
+    let slop = number(text).filter(|slop| slop.fract() == 0.0);
+    let slop =
+        slop.ok_or_else(|| Error::Invalid(format!("The slop '{}' is not an integer", excerpt(text))))?;
+    Ok((slop >= 0.0).then_some(slop as usize))
+}
+
+fn any_of(mut parts: Vec<Filter>) -> Option<Filter> {
+    if parts.len() > 1 { Some(Filter::Or(parts)) } else { parts.pop() }
 }
 
 impl Parser<'_> {
@@ -83,7 +102,7 @@ impl Parser<'_> {
         while self.scanner.skip_separators().is_some() && self.scanner.accept("|") {
             parts.extend(operand(self)?);
         }
-        Ok(combine(parts, Filter::Or))
+        Ok(any_of(parts))
     }
 
     fn intersection(&mut self, operand: fn(&mut Self) -> Clause) -> Clause {
@@ -91,7 +110,15 @@ impl Parser<'_> {
         while !matches!(self.scanner.skip_separators(), None | Some(b')' | b'|' | b'=')) {
             parts.extend(operand(self)?);
         }
-        Ok(combine(parts, Filter::all_of))
+        Ok(self.all_of(parts))
+    }
+
+    fn all_of(&self, mut parts: Vec<Filter>) -> Option<Filter> {
+        if parts.len() > 1 {
+            Some(Filter::all_of(parts).with_proximity(self.options.proximity))
+        } else {
+            parts.pop()
+        }
     }
 
     fn unary(&mut self) -> Clause {
@@ -109,13 +136,20 @@ impl Parser<'_> {
         };
         self.depth -= 1;
         let mut weight = None;
+        let mut proximity = Proximity::default();
         for (name, value) in self.scanner.attributes()? {
             match (&*name, &clause) {
                 ("WEIGHT", _) => weight = Some(non_negative("$weight", &value)?),
+                ("SLOP", _) => proximity.slop = parse_slop(&value)?,
+                ("INORDER", _) => {
+                    let choices = [("true", true), ("false", false), ("1", true), ("0", false)];
+                    proximity.is_in_order = Args(&[value.into()]).choice("$inorder", &choices)?;
+                }
                 (_, Some(Filter::Near(position))) => self.vectors[*position].set(&name, value)?,
                 _ => return Err(Error::Unsupported(format!("The attribute ${name}"))),
             }
         }
+        clause = clause.map(|inner| inner.with_proximity(proximity));
         if let Some(weight) = weight {
             clause = clause.map(|inner| Filter::Weighted(weight, inner.into()));
         }
@@ -149,7 +183,7 @@ impl Parser<'_> {
             {
                 parts.extend(self.word()?);
             }
-            Ok(combine(parts, Filter::all_of))
+            Ok(self.all_of(parts))
         }
     }
 
@@ -158,7 +192,9 @@ impl Parser<'_> {
         let offset = self.scanner.offset().saturating_sub(1);
         let name = self.scanner.word()?;
         let unknown = || Error::Invalid(format!("Unknown field at offset {offset} near {}", excerpt(&name)));
-        self.schema.position(&name).ok_or_else(unknown)
+        let position = self.schema.position(&name).ok_or_else(unknown)?;
+        self.named_fields = self.named_fields.max(position + 1);
+        Ok(position)
     }
 
     /// Parses what follows an `@`.
@@ -170,6 +206,12 @@ impl Parser<'_> {
             FieldKind::Tag { .. } if self.scanner.accept_all(&[":", "{"]) => self.tags(field)?,
             FieldKind::Tag { .. } => return Err(self.scanner.error("a TAG field is followed by :{tag}")),
             FieldKind::Numeric => self.numbers(field)?,
+            FieldKind::Geo if self.scanner.accept_all(&[":", "["]) => self.around(field)?,
+            FieldKind::Geo => {
+                return Err(self
+                    .scanner
+                    .error("a GEO field is followed by :[longitude latitude radius unit]"));
+            }
             FieldKind::Vector(_) if self.scanner.accept_all(&[":", "[", "VECTOR_RANGE"]) => {
                 self.near(field)?
             }
@@ -201,7 +243,7 @@ impl Parser<'_> {
             parts.extend(self.unary()?);
         }
         self.fields = outer;
-        Ok(combine(parts, Filter::Or))
+        Ok(any_of(parts))
     }
 
     /// Consumes a `|` that a word follows. In dialect 1, a field applies to that word too.
@@ -218,7 +260,8 @@ impl Parser<'_> {
         let exact = |text| Pattern { text, kind: PatternKind::Exact };
         let fields = self.fields.clone();
         if text.starts_with(b"w'") {
-            return Err(Error::Unsupported("The wildcard pattern w'...'".to_owned()));
+            let pattern = Scanner::new(text, &self.options.parameters)?.wildcard()?;
+            return Ok(pattern.map(|text| self.matching(lowercase(text), PatternKind::Wildcard)));
         }
         if text.is_empty() {
             self.ensure_indexes_empty(&fields)?;
@@ -229,10 +272,12 @@ impl Parser<'_> {
         Ok(Some(if words.is_empty() { Filter::Or(Vec::new()) } else { Filter::Phrase { fields, words } }))
     }
 
-    /// Parses `word`, `word*`, `*word`, `%word%` or `*`.
+    /// Parses `word`, `word*`, `*word`, `%word%`, `w'pattern'` or `*`.
     fn word(&mut self) -> Clause {
         let scanner = &mut self.scanner;
-        scanner.reject_wildcard()?;
+        if let Some(pattern) = scanner.wildcard()? {
+            return Ok(Some(self.matching(lowercase(pattern), PatternKind::Wildcard)));
+        }
         let edits = (0..MAX_EDITS).take_while(|_| scanner.accept("%")).count();
         let has_star = edits == 0 && scanner.accept("*");
         let parameter = scanner.parameter()?;
@@ -248,12 +293,36 @@ impl Parser<'_> {
             kind
         } else if is_literal && self.is_stop_word(&text) {
             return Ok(None);
-        } else if self.options.is_verbatim {
-            PatternKind::Exact
         } else {
-            PatternKind::Stem
+            self.plain_kind()
         };
-        Ok(Some(Filter::Word { fields: self.fields.clone(), pattern: Pattern { text, kind } }))
+        Ok(Some(if is_literal { self.matching(text, kind) } else { self.users_text(text, kind) }))
+    }
+
+    fn plain_kind(&self) -> PatternKind {
+        if self.options.is_verbatim { PatternKind::Exact } else { PatternKind::Stem }
+    }
+
+    fn matching(&self, text: Vec<u8>, kind: PatternKind) -> Filter {
+        Filter::Word { fields: self.fields.clone(), pattern: Pattern { text, kind } }
+    }
+
+    /// Returns the clause for a parameter's text, which matches as one term, as in Redis, or by all of its words. A star applies to the
+    /// word beside it. Only stop words match nothing, so that a user's text never turns into no test at all.
+    fn users_text(&self, text: Vec<u8>, kind: PatternKind) -> Filter {
+        let all: Vec<Vec<u8>> = words(&text).collect();
+        if all.len() < 2 && all.iter().all(|word| *word == text) {
+            return self.matching(text, kind);
+        }
+        let last = all.len() - 1;
+        let parts = all.into_iter().enumerate().filter_map(|(position, word)| {
+            let has_star_before = position == 0 && matches!(kind, PatternKind::Suffix | PatternKind::Infix);
+            let has_star_after = position == last && matches!(kind, PatternKind::Prefix | PatternKind::Infix);
+            let plain = if let PatternKind::Fuzzy(_) = kind { kind } else { self.plain_kind() };
+            let kind = PatternKind::of_stars(has_star_before, has_star_after);
+            kind.or((!self.is_stop_word(&word)).then_some(plain)).map(|kind| self.matching(word, kind))
+        });
+        Filter::Or(self.all_of(parts.collect()).into_iter().chain([self.matching(text, kind)]).collect())
     }
 
     fn is_stop_word(&self, word: &[u8]) -> bool {

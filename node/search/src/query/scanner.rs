@@ -8,16 +8,19 @@ use std::collections::BTreeMap;
 /// The maximum size of a query, including each use of a parameter.
 const MAX_QUERY_BYTES: usize = 1 << 20;
 
-pub(super) struct Scanner<'a> {
+pub(crate) struct Scanner<'a> {
     len: usize,
-    pub(super) rest: &'a [u8],
+    pub(crate) rest: &'a [u8],
     parameters: &'a BTreeMap<Bytes, Bytes>,
     expanded_bytes: usize,
+    /// Whether an apostrophe between words is only punctuation, as in dialect 1, and begins no phrase.
+    pub(super) skips_apostrophes: bool,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(text: &'a [u8], parameters: &'a BTreeMap<Bytes, Bytes>) -> Result<Scanner<'a>, Error> {
-        let mut scanner = Scanner { len: text.len(), rest: text, parameters, expanded_bytes: 0 };
+    pub(crate) fn new(text: &'a [u8], parameters: &'a BTreeMap<Bytes, Bytes>) -> Result<Scanner<'a>, Error> {
+        let mut scanner =
+            Scanner { len: text.len(), rest: text, parameters, expanded_bytes: 0, skips_apostrophes: false };
         scanner.count(text.len())?;
         Ok(scanner)
     }
@@ -34,12 +37,12 @@ impl<'a> Scanner<'a> {
         self.len - self.rest.len()
     }
 
-    pub(super) fn error(&self, problem: impl Into<String>) -> Error {
+    pub(crate) fn error(&self, problem: impl Into<String>) -> Error {
         Error::Syntax { offset: self.offset(), near: excerpt(self.rest), problem: problem.into() }
     }
 
     /// Skips whitespace, and returns the next byte.
-    pub(super) fn peek(&mut self) -> Option<u8> {
+    pub(crate) fn peek(&mut self) -> Option<u8> {
         self.rest = self.rest.trim_ascii_start();
         self.rest.first().copied()
     }
@@ -51,7 +54,7 @@ impl<'a> Scanner<'a> {
                 // This is the sign of a number, and no negation.
                 [b'-', next, ..] => next.is_ascii_digit(),
                 [b'=', b'>', ..] | [] => false,
-                [b'\'', rest @ ..] => !rest.contains(&b'\''),
+                [b'\'', rest @ ..] => self.skips_apostrophes || !rest.contains(&b'\''),
                 [b'\\', ..] => !self.is_at_word(),
                 [byte, ..] => byte.is_ascii_control() || b" .,!?#&+/<=>^`".contains(byte),
             };
@@ -63,19 +66,19 @@ impl<'a> Scanner<'a> {
     }
 
     /// Consumes `token` if it follows immediately, ignoring case.
-    pub(super) fn accept_adjacent(&mut self, token: &str) -> bool {
+    pub(crate) fn accept_adjacent(&mut self, token: &str) -> bool {
         let is_next =
             self.rest.get(..token.len()).is_some_and(|next| next.eq_ignore_ascii_case(token.as_bytes()));
         is_next && self.rest.split_off(..token.len()).is_some()
     }
 
     /// Consumes `token` if only whitespace comes before it.
-    pub(super) fn accept(&mut self, token: &str) -> bool {
+    pub(crate) fn accept(&mut self, token: &str) -> bool {
         self.peek().is_some() && self.accept_adjacent(token)
     }
 
     /// Consumes all of the tokens or none of them.
-    pub(super) fn accept_all(&mut self, tokens: &[&str]) -> bool {
+    pub(crate) fn accept_all(&mut self, tokens: &[&str]) -> bool {
         let start = self.rest;
         let are_next = tokens.iter().all(|token| self.accept(token));
         if !are_next {
@@ -84,15 +87,15 @@ impl<'a> Scanner<'a> {
         are_next
     }
 
-    pub(super) fn expect(&mut self, token: &str) -> Result<(), Error> {
+    pub(crate) fn expect(&mut self, token: &str) -> Result<(), Error> {
         if self.accept(token) { Ok(()) } else { Err(self.error(format!("expected '{token}'"))) }
     }
 
-    pub(super) fn is_at_word(&self) -> bool {
+    pub(crate) fn is_at_word(&self) -> bool {
         self.rest.first().is_some_and(|byte| is_word_byte(*byte)) || escaped(self.rest).is_some()
     }
 
-    pub(super) fn word(&mut self) -> Result<Vec<u8>, Error> {
+    pub(crate) fn word(&mut self) -> Result<Vec<u8>, Error> {
         if self.is_at_word() {
             Ok(take_while(&mut self.rest, is_word_byte))
         } else {
@@ -123,7 +126,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a text in quotes if one follows immediately, and returns it with its escapes.
-    pub(super) fn quoted(&mut self) -> Result<Option<&'a [u8]>, Error> {
+    pub(crate) fn quoted(&mut self) -> Result<Option<&'a [u8]>, Error> {
         let [quote @ (b'"' | b'\''), inside @ ..] = self.rest else { return Ok(None) };
         let mut end = inside;
         take_while(&mut end, |byte| byte != *quote);
@@ -149,11 +152,24 @@ impl<'a> Scanner<'a> {
         Ok(attributes)
     }
 
-    pub(super) fn reject_wildcard(&self) -> Result<(), Error> {
-        if self.rest.starts_with(b"w'") {
-            Err(Error::Unsupported("The wildcard pattern w'...'".to_owned()))
-        } else {
-            Ok(())
+    /// Reads `w'pattern'` if it follows immediately, and returns it as a glob-style pattern in which only `*` and `?` are special.
+    pub(super) fn wildcard(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        if !self.rest.starts_with(b"w'") {
+            return Ok(None);
         }
+        self.rest = &self.rest[1..];
+        let mut text = self.quoted()?.unwrap_or_default().to_vec();
+        if let Some(value) = text.strip_prefix(b"$").and_then(|name| self.parameters.get(name)) {
+            self.count(value.len())?;
+            text = value.to_vec();
+        }
+        let mut pattern = Vec::new();
+        let mut is_escaped = false;
+        for byte in text {
+            pattern.extend((byte == b'[' && !is_escaped).then_some(b'\\'));
+            pattern.push(byte);
+            is_escaped = byte == b'\\' && !is_escaped;
+        }
+        Ok(Some(pattern))
     }
 }

@@ -1,9 +1,10 @@
-//! Parses the conditions on TAG and NUMERIC fields.
+//! Parses the conditions on TAG, NUMERIC and GEO fields.
 
 use super::parse::Parser;
 use super::{Filter, Pattern, PatternKind};
 use crate::args::number;
 use crate::error::{Error, excerpt};
+use crate::geo::Circle;
 use crate::schema::FieldFlag;
 use crate::text::{lowercase, take_while};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
@@ -30,8 +31,12 @@ impl Parser<'_> {
 
     fn tag(&mut self, field: usize) -> Result<Pattern, Error> {
         let scanner = &mut self.scanner;
+        let keeps_case = self.schema.fields[field].has(FieldFlag::CaseSensitive);
+        let pattern = |text, kind| Pattern { text: if keeps_case { text } else { lowercase(text) }, kind };
         let has_star = scanner.accept("*");
-        scanner.reject_wildcard()?;
+        if !has_star && let Some(text) = scanner.wildcard()? {
+            return Ok(pattern(text, PatternKind::Wildcard));
+        }
         let mut text = if let Some(value) = scanner.parameter()? {
             value
         } else if let Some(mut quoted) = scanner.quoted()? {
@@ -52,8 +57,15 @@ impl Parser<'_> {
         if text.is_empty() {
             self.ensure_indexes_empty(&[field])?;
         }
-        let keeps_case = self.schema.fields[field].has(FieldFlag::CaseSensitive);
-        Ok(Pattern { text: if keeps_case { text } else { lowercase(text) }, kind })
+        Ok(pattern(text, kind))
+    }
+
+    /// Parses what follows the `[` of `@field:[longitude latitude radius unit]`.
+    pub(super) fn around(&mut self, field: usize) -> Result<Filter, Error> {
+        let scanner = &mut self.scanner;
+        let values = [scanner.value()?, scanner.value()?, scanner.value()?, scanner.value()?];
+        scanner.expect("]")?;
+        Ok(Filter::Around { field, circle: Circle::parse(values.each_ref().map(|value| &value[..]))? })
     }
 
     /// Parses what follows the name in `@field:[min max]`, `@field:[value]` or a comparison such as `@field>=value`.

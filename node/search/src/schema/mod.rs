@@ -2,6 +2,8 @@
 
 mod parse;
 
+pub use parse::{is_extended, validate_definition};
+
 use crate::text::is_default_stop_word;
 use crate::vector::VectorOptions;
 use bytes::Bytes;
@@ -56,6 +58,7 @@ pub(crate) enum FieldKind {
     Text { weight: f64 },
     Tag { separator: Option<u8> },
     Numeric,
+    Geo,
     Vector(VectorOptions),
 }
 
@@ -99,6 +102,7 @@ impl FieldKind {
             FieldKind::Text { .. } => "TEXT",
             FieldKind::Tag { .. } => "TAG",
             FieldKind::Numeric => "NUMERIC",
+            FieldKind::Geo => "GEO",
             FieldKind::Vector(_) => "VECTOR",
         }
     }
@@ -117,6 +121,11 @@ impl Schema {
         }
         let names: BTreeSet<&Bytes> = self.fields.iter().map(|field| &field.identifier).collect();
         names.into_iter().cloned().collect()
+    }
+
+    /// Returns the number of its fields.
+    pub fn field_count(&self) -> usize {
+        self.fields.len()
     }
 
     /// Returns the position of the field that queries call `name`.

@@ -4,8 +4,8 @@ use super::{FIELD_FLAGS, Field, FieldFlag, FieldKind, SOURCES, Schema, Source};
 use crate::args::{Args, bad};
 use crate::document::parse_path;
 use crate::error::{Error, excerpt};
-use crate::text::{LANGUAGES, lowercase};
-use crate::vector::{ELEMENTS, GraphOptions, METRICS, VectorOptions};
+use crate::text::{FIRST_LANGUAGES, LANGUAGES, lowercase};
+use crate::vector::{ELEMENTS, Element, GraphOptions, METRICS, VectorOptions};
 use bytes::Bytes;
 use frostem::Algorithm;
 use std::collections::BTreeSet;
@@ -56,6 +56,14 @@ impl Schema {
         }
     }
 
+    /// Parses the arguments of FT.ALTER that follow ADD, and returns the number of fields.
+    ///
+    /// # Errors
+    /// They are not fields by themselves, but for example further options of an earlier field.
+    pub fn count_fields(added: &[String]) -> Result<usize, Error> {
+        Ok(Schema::parse(&[&["SCHEMA".to_owned()], added].concat())?.fields.len())
+    }
+
     fn parse_option(&mut self, args: &mut Args<'_>) -> Result<(), Error> {
         let option = args.keyword().ok_or_else(|| Error::invalid("No schema found"))?;
         match &*option {
@@ -79,6 +87,32 @@ impl Schema {
     }
 }
 
+/// Checks a stored definition, which is that of an index or of an alias.
+///
+/// # Errors
+/// As [`Schema::parse`].
+pub fn validate_definition(definition: &[String]) -> Result<(), Error> {
+    if predis_types::index_alias::target(definition).is_some() {
+        Ok(())
+    } else {
+        Schema::parse(definition).map(drop)
+    }
+}
+
+/// Returns true if a valid definition is that of an alias, or has a language or a type of field that the first release with search lacks.
+pub fn is_extended(definition: &[String]) -> bool {
+    let is_first_type = |field: &Field| match field.kind {
+        FieldKind::Geo => false,
+        FieldKind::Vector(options) => matches!(options.element, Element::Float32 | Element::Float16),
+        _ => true,
+    };
+    !Schema::parse(definition).is_ok_and(|schema| {
+        let is_first_language =
+            LANGUAGES[..FIRST_LANGUAGES].iter().any(|(_, known)| *known == schema.language);
+        is_first_language && schema.fields.iter().all(is_first_type)
+    })
+}
+
 fn parse_field(source: Source, identifier: &Bytes, args: &mut Args<'_>) -> Result<Field, Error> {
     let name = if args.accept("AS") { args.value("AS")? } else { identifier };
     let mut kind = match args.keyword().as_deref() {
@@ -86,13 +120,12 @@ fn parse_field(source: Source, identifier: &Bytes, args: &mut Args<'_>) -> Resul
         Some("TAG") => FieldKind::Tag { separator: (source == Source::Hash).then_some(b',') },
         Some("NUMERIC") => FieldKind::Numeric,
         Some("VECTOR") => FieldKind::Vector(parse_vector(args)?),
-        Some(kind @ ("GEO" | "GEOSHAPE")) => {
-            return Err(Error::Unsupported(format!("The field type {kind}")));
-        }
+        Some("GEO") => FieldKind::Geo,
+        Some("GEOSHAPE") => return Err(Error::Unsupported("The field type GEOSHAPE".to_owned())),
         _ => {
             let name = excerpt(name);
             return Err(Error::Invalid(format!(
-                "Invalid field type for field `{name}`: use TEXT, TAG, NUMERIC or VECTOR"
+                "Invalid field type for field `{name}`: use TEXT, TAG, NUMERIC, GEO or VECTOR"
             )));
         }
     };
@@ -112,6 +145,13 @@ fn parse_field(source: Source, identifier: &Bytes, args: &mut Args<'_>) -> Resul
         }
         *args = rest;
     }
+    // As in Redis, only a hash's text and tags are sorted without regard to case.
+    let keeps_case = source == Source::Json
+        || matches!(kind, FieldKind::Numeric)
+        || flags.contains(&FieldFlag::CaseSensitive);
+    if keeps_case && flags.contains(&FieldFlag::Sortable) {
+        flags.insert(FieldFlag::Unnormalized);
+    }
     let path = (source == Source::Json).then(|| parse_path(identifier)).transpose()?;
     Ok(Field { identifier: identifier.clone(), path, name: name.clone(), kind, flags })
 }
@@ -120,7 +160,7 @@ fn parse_field(source: Source, identifier: &Bytes, args: &mut Args<'_>) -> Resul
 fn begins_field(args: &[Bytes]) -> bool {
     let mut args = Args(args);
     matches!(args.keyword().as_deref(), Some("WEIGHT" | "SEPARATOR" | "PHONETIC"))
-        && matches!(args.keyword().as_deref(), Some("AS" | "TEXT" | "TAG" | "NUMERIC" | "VECTOR"))
+        && matches!(args.keyword().as_deref(), Some("AS" | "TEXT" | "TAG" | "NUMERIC" | "GEO" | "VECTOR"))
 }
 
 fn applies_to(flag: FieldFlag, kind: FieldKind) -> bool {
@@ -128,7 +168,9 @@ fn applies_to(flag: FieldFlag, kind: FieldKind) -> bool {
     match kind {
         FieldKind::Text { .. } => flag != CaseSensitive,
         FieldKind::Tag { .. } => flag != NoStem,
-        FieldKind::Numeric => matches!(flag, Sortable | Unnormalized | NoIndex | IndexMissing),
+        FieldKind::Numeric | FieldKind::Geo => {
+            matches!(flag, Sortable | Unnormalized | NoIndex | IndexMissing)
+        }
         FieldKind::Vector(_) => flag == IndexMissing,
     }
 }

@@ -45,6 +45,13 @@ pub(super) const QUERIES: &[(&str, &str)] = &[
     ("sho*", "a"),
     ("*ing", "a"),
     ("*ort*", "b"),
+    ("w'r?ad'", "ab"),
+    ("@title:(w'*n*g')", "a"),
+    ("@tags:{w'new?[iy]*'}", ""),
+    ("@tags:{w'n*k'}", "b"),
+    ("(road red)=>{$slop: 0}", "b"),
+    ("(road red)=>{$slop: 1}", "ab"),
+    ("(road red)=>{$slop: 1; $inorder: true}", ""),
     ("%cafe%", "c"),
     ("%%nroth%%", "b"),
     ("%nroth%", ""),
@@ -94,9 +101,13 @@ fn options_change_what_a_query_means() {
         ("@title:road north", "DIALECT 1", ""),
         ("@title:café|road", "DIALECT 1", "bc"),
         ("@price:[0 99] (map) | (café)", "DIALECT 1", "c"),
+        ("(@body:'road red the')", "DIALECT 1", "ab"),
+        ("(@body:'road red')", "", ""),
+        ("(@title:'sho*')", "DIALECT 1", "a"),
         ("run", "VERBATIM", "c"),
         ("the road", "NOSTOPWORDS", ""),
         ("road", "INFIELDS 1 title", "b"),
+        ("red road", "SLOP 0 INORDER", "b"),
         ("*", "INKEYS 2 a x", "a"),
         ("*", "FILTER price (0 100", "a"),
         ("@tags:{$t} @price:[-$n $n]", "PARAMS 4 t SPORT n 5", "c"),
@@ -123,6 +134,59 @@ fn results_are_sorted_and_have_the_requested_fields() {
     ] {
         assert_eq!(shop.reply(query, options), reply, "{query} {options}");
     }
+}
+
+#[test]
+fn a_parameter_with_several_words_needs_all_of_them() {
+    let mut shop = shop();
+    for (text, keys) in
+        [("Red, ROAD!", "ab"), ("the red map", "b"), ("map | shoes", ""), ("-road", "ab"), ("?", "")]
+    {
+        shop.parameter = bytes(text);
+        assert_eq!(shop.matches("$v", "").concat(), keys, "{text}");
+    }
+}
+
+#[test]
+fn a_clause_scores_only_the_documents_that_match_it() {
+    let shop = shop();
+    let score_of_b = |query| shop.results(query, "WITHSCORES INKEYS 1 b").hits[0].score;
+    assert_eq!(score_of_b("map | (red shoes)"), score_of_b("map"));
+    assert_eq!(score_of_b("map ~(road @tags:{sport})"), score_of_b("map"));
+    assert!(score_of_b("map | (red road)") > score_of_b("map"));
+}
+
+#[test]
+fn points_are_found_within_a_radius() {
+    let mut places = Cluster::new(2, "SCHEMA at GEO");
+    for (key, point) in
+        [("a", "13.361389,38.115556"), ("b", "15.087269 37.502669"), ("c", "179.99,0"), ("d", "0,91")]
+    {
+        places.set(key, &[("at", point)]);
+    }
+    for (query, options, keys) in [
+        ("*", "", "abc"),
+        ("@at:[15 37 100 km]", "", "b"),
+        ("@at:[15 37 200 km]", "", "ab"),
+        ("-@at:[15 37 100 mi]", "", "ac"),
+        ("@at:[-179.99 0 3000 m]", "", "c"),
+        ("*", "GEOFILTER at 15 37 100 km", "b"),
+    ] {
+        assert_eq!(places.matches(query, options).concat(), keys, "{query} {options}");
+    }
+    assert!(places.reply("@at:[15 37 1 parsec]", "").contains("use m, km, mi or ft"));
+}
+
+#[test]
+fn an_index_with_a_new_field_keeps_its_documents() {
+    let mut cluster = Cluster::new(1, "SCHEMA t TAG");
+    cluster.set("a", &[("t", "x"), ("n", "1")]);
+    cluster.set("b", &[("t", "x"), ("n", "2")]);
+    cluster.schema = Arc::new(schema("SCHEMA t TAG n NUMERIC").unwrap());
+    cluster.nodes[0].extend(&cluster.schema);
+    assert_eq!(cluster.matches("@t:{x}", ""), ["a", "b"]);
+    cluster.set("b", &[("t", "x"), ("n", "2")]);
+    assert_eq!(cluster.matches("@t:{x} @n:[2]", ""), ["b"]);
 }
 
 #[test]
@@ -176,10 +240,9 @@ fn an_error_names_its_cause() {
         ("men's runner's", "", "escape an apostrophe"),
         ("(road", "", "expected ')'"),
         ("road)", "", "expected the end"),
-        ("w'r?ad'", "", "wildcard pattern"),
-        ("(red road)=>{$slop: 1}", "", "$SLOP is not supported"),
+        ("(road)=>{$phonetic: true}", "", "$PHONETIC is not supported"),
         ("road", "HIGHLIGHT", "HIGHLIGHT is not supported"),
-        ("road", "SCORER TFIDF", "SCORER TFIDF is not supported"),
+        ("road", "SCORER HAMMING", "SCORER HAMMING is not supported"),
         ("road", "SORTBY x", "Property `x`"),
         ("road", "RETURN 2 a", "fewer than 2"),
         ("*=>[KNN 1 @v $x]", "", "No such parameter `x`"),
@@ -193,10 +256,10 @@ fn an_error_names_its_cause() {
     for (definition, cause) in [
         ("ON HASH", "No schema"),
         ("SCHEMA a TAG a TEXT", "Duplicate field"),
-        ("SCHEMA a GEO", "GEO is not supported"),
+        ("SCHEMA a GEOSHAPE", "GEOSHAPE is not supported"),
         ("FILTER x SCHEMA a TAG", "FILTER is not supported"),
         ("ON JSON SCHEMA $[ TAG", "Invalid JSONPath"),
-        ("SCHEMA a VECTOR FLAT 2 TYPE INT8", "TYPE INT8 is not supported"),
+        ("SCHEMA a VECTOR FLAT 2 TYPE INT32", "TYPE INT32 is not supported"),
         ("SCHEMA a VECTOR FLAT 4 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2", "DISTANCE_METRIC is not among"),
     ] {
         let error = schema(definition).unwrap_err().to_string();

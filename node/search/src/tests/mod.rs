@@ -1,5 +1,6 @@
 //! Tests of whole searches, on indexes that stand for the nodes of a cluster.
 
+mod aggregations;
 mod fuzz;
 mod language;
 mod model;
@@ -10,9 +11,11 @@ use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
 use predis_types::{PartitionId, key_slot};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 const PARTITIONS: u16 = 6;
+static ALL_PARTITIONS: LazyLock<Vec<PartitionId>> =
+    LazyLock::new(|| (0..PARTITIONS).map(PartitionId).collect());
 
 type Fields = Vec<(Bytes, Bytes)>;
 
@@ -94,19 +97,31 @@ impl Cluster {
         }
     }
 
+    fn args(&self, query: &[u8], options: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
+        let start = [query, b"PARAMS", b"2", b"v", &self.parameter, b"DIALECT", b"2"];
+        start.into_iter().map(bytes).chain(options).collect()
+    }
+
     fn parse(&self, query: &[u8], options: &str) -> Result<Search, Error> {
-        let mut args = vec![bytes(query), bytes("PARAMS"), bytes("2"), bytes("v"), self.parameter.clone()];
-        args.extend(format!("DIALECT 2 {options}").split_whitespace().map(bytes));
-        Search::parse(&self.schema, &args)
+        Search::parse(&self.schema, &self.args(query, options.split_whitespace().map(bytes)))
+    }
+
+    fn scope(&self) -> Scope<'static> {
+        Scope { partitions: &ALL_PARTITIONS, now_ms: self.now_ms }
+    }
+
+    fn statistics(&self, search: &Search, budget: &mut Budget<'_>) -> Result<Statistics, Error> {
+        let mut statistics = Statistics::default();
+        for node in self.nodes.iter().filter(|_| search.needs_statistics()) {
+            let own = node.statistics(search, self.scope(), budget)?;
+            statistics.add(&Statistics::decode(&own.encode()).unwrap());
+        }
+        Ok(statistics)
     }
 
     fn run(&self, search: &Search, budget: &mut Budget<'_>) -> Result<Results, Error> {
-        let partitions: Vec<PartitionId> = (0..PARTITIONS).map(PartitionId).collect();
-        let scope = Scope { partitions: &partitions, now_ms: self.now_ms };
-        let mut statistics = Statistics::default();
-        for node in self.nodes.iter().filter(|_| search.needs_statistics()) {
-            statistics.add(&Statistics::decode(&node.statistics(search, scope, budget)?.encode()).unwrap());
-        }
+        let scope = self.scope();
+        let statistics = self.statistics(search, budget)?;
         let mut parts = Vec::new();
         let mut free_bytes = usize::MAX;
         for node in &self.nodes {

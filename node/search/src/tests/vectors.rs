@@ -1,7 +1,7 @@
 //! Tests of distances, and of the graph's accuracy while its vectors are replaced.
 
 use super::*;
-use half::f16;
+use half::{bf16, f16};
 use predis_types::{Rng, SplitMix64};
 
 fn random_vector(rng: &mut SplitMix64, dimensions: usize) -> Vec<f32> {
@@ -50,6 +50,40 @@ fn flat_returns_the_exact_distances() {
             }
         }
     }
+}
+
+#[test]
+fn every_element_type_gives_the_same_distances() {
+    let values = [3.0, 100.0];
+    let encodings: [(&str, Bytes); 6] = [
+        ("FLOAT32", blob(&values)),
+        ("FLOAT64", values.iter().flat_map(|value| f64::from(*value).to_le_bytes()).collect()),
+        ("FLOAT16", values.iter().flat_map(|value| f16::from_f32(*value).to_le_bytes()).collect()),
+        ("BFLOAT16", values.iter().flat_map(|value| bf16::from_f32(*value).to_le_bytes()).collect()),
+        ("INT8", bytes([-3_i8 as u8, 100])),
+        ("UINT8", bytes([3, 100])),
+    ];
+    for (element, vector) in encodings {
+        let mut cluster =
+            Cluster::new(1, &format!("SCHEMA v VECTOR HNSW 6 TYPE {element} DIM 2 DISTANCE_METRIC L2"));
+        cluster.parameter = bytes(vec![0; vector.len()]);
+        cluster.set("a", &[("v", vector)]);
+        assert_eq!(cluster.reply("*=>[KNN 1 @v $v AS d]", "RETURN 1 d"), "1 a (d=10009)", "{element}");
+    }
+}
+
+#[test]
+fn a_document_with_several_vectors_counts_once_with_its_nearest() {
+    let field = "VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    let mut cluster = Cluster::new(2, &format!("ON JSON SCHEMA $.parts[*].v AS v {field}"));
+    cluster.set("a", &[("$", r#"{"parts":[{"v":[9]},{"v":[1]},{"v":[2]}]}"#)]);
+    cluster.set("b", &[("$", r#"{"parts":[{"v":[3]},{"v":null}]}"#)]);
+    cluster.set("c", &[("$", r#"{"parts":[]}"#)]);
+    cluster.parameter = blob(&[0.0]);
+    assert_eq!(cluster.reply("*=>[KNN 2 @v $v AS d]", "RETURN 1 d"), "2 a (d=1) b (d=9)");
+    cluster.parameter = blob(&[9.0]);
+    assert_eq!(cluster.matches("@v:[VECTOR_RANGE 1 $v]", ""), ["a"]);
+    assert_eq!(cluster.matches("*", ""), ["a", "b", "c"]);
 }
 
 const DIMENSIONS: usize = 16;
@@ -103,6 +137,37 @@ fn the_graph_stays_accurate_while_all_of_its_vectors_are_replaced() {
     (0..PARTITIONS / 2).for_each(|partition| cluster.nodes[0].remove_partition(PartitionId(partition)));
     cluster.maintain();
     assert_accurate(&mut cluster, &mut rng);
+}
+
+#[test]
+fn searches_are_accurate_before_during_and_after_a_repair() {
+    let mut rng = SplitMix64::new(4);
+    let mut cluster = Cluster::new(1, GRAPH);
+    (0..2 * VECTORS).for_each(|key| add(&mut cluster, &mut rng, key));
+    cluster.maintain();
+    (0..VECTORS).for_each(|key| cluster.remove(&key.to_string()));
+    assert_accurate(&mut cluster, &mut rng);
+    (0..300).for_each(|_| cluster.nodes[0].maintain());
+    assert!(cluster.nodes[0].needs_maintenance());
+    assert_accurate(&mut cluster, &mut rng);
+    cluster.maintain();
+    assert_accurate(&mut cluster, &mut rng);
+}
+
+#[test]
+fn vectors_that_differ_by_less_than_a_byte_can_hold_are_told_apart() {
+    let mut rng = SplitMix64::new(5);
+    let mut cluster = Cluster::new(1, &GRAPH.replace("COSINE", "L2"));
+    for key in 0..VECTORS {
+        let values = [&[1000.0], &random_vector(&mut rng, DIMENSIONS - 1)[..]].concat();
+        cluster.set(&key.to_string(), &[("v", blob(&values))]);
+    }
+    cluster.maintain();
+    for key in (0..VECTORS).step_by(100).map(|key| key.to_string()) {
+        cluster.parameter = cluster.keys[key.as_bytes()][0].1.clone();
+        assert_eq!(cluster.matches("*=>[KNN 1 @v $v]", ""), [key]);
+    }
+    assert!(is_quick(&cluster));
 }
 
 #[test]

@@ -2,6 +2,25 @@
 
 use pulp::{Arch, Simd, WithSimd};
 
+const CACHE_LINE_BYTES: usize = 64;
+
+/// Starts loading a slice into the processor's cache, so that several misses overlap.
+#[inline]
+pub(super) fn prefetch<T>(items: &[T]) {
+    let lines = items.as_ptr_range().start.addr() / CACHE_LINE_BYTES
+        ..items.as_ptr_range().end.addr().div_ceil(CACHE_LINE_BYTES);
+    #[cfg(target_arch = "x86_64")]
+    if let Some(sse) = pulp::core_arch::x86::Sse::try_new() {
+        for line in lines {
+            sse._mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(std::ptr::without_provenance(
+                line * CACHE_LINE_BYTES,
+            ));
+        }
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = lines;
+}
+
 /// Returns the dot product of `query` and each row.
 pub(super) fn dot_products<const N: usize>(arch: Arch, query: &[f32], rows: [&[f32]; N]) -> [f32; N] {
     arch.dispatch(Sums::<N, false> { query, rows })
@@ -10,6 +29,28 @@ pub(super) fn dot_products<const N: usize>(arch: Arch, query: &[f32], rows: [&[f
 /// Returns the square of the Euclidean distance between `query` and each row.
 pub(super) fn squared_distances<const N: usize>(arch: Arch, query: &[f32], rows: [&[f32]; N]) -> [f32; N] {
     arch.dispatch(Sums::<N, true> { query, rows })
+}
+
+/// Returns the dot product of two rows of bytes. It cannot overflow within the limit on dimensions.
+#[inline]
+pub(super) fn byte_dot_product(arch: Arch, left: &[i8], right: &[i8]) -> i32 {
+    arch.dispatch(ByteSum(left, right))
+}
+
+struct ByteSum<'a>(&'a [i8], &'a [i8]);
+
+impl WithSimd for ByteSum<'_> {
+    type Output = i32;
+
+    // The compiler vectorizes this loop with the chosen instructions.
+    #[inline(always)]
+    fn with_simd<S: Simd>(self, _: S) -> i32 {
+        let mut sum = 0;
+        for (left, right) in self.0.iter().zip(self.1) {
+            sum += i32::from(*left) * i32::from(*right);
+        }
+        sum
+    }
 }
 
 /// Reading several rows at once lets their cache misses overlap. A row's result does not depend on `N`.

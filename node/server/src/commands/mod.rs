@@ -178,7 +178,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         | SentinelSlaves => sentinel::run(request).await,
         Role => Ok(replication::role(request).await),
         Replicaof | Slaveof => replicaof::run(request).await,
-        FtCreate | FtAlter | FtDropindex | FtInfo | FtList | FtSearch | PartitionSearch => {
+        FtCreate | FtAlter | FtDropindex | FtInfo | FtList | FtAggregate | FtAliasadd | FtAliasdel
+        | FtAliasupdate | FtCursorDel | FtCursorRead | FtSearch | PartitionSearch => {
             search::run(request).boxed().await
         }
         Migrate => migrate::run(request).await,

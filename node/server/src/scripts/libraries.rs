@@ -48,7 +48,8 @@ impl Server {
         Ok(sources.iter().map(parse).collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
     }
 
-    /// Replaces the default tenant's keys and functions with those of `file`, or deletes them if there is none.
+    /// Replaces the default tenant's keys and functions with those of `file`, or deletes them if there is none. The file's search
+    /// indexes replace those of the same name. Others stay, because a file from elsewhere may not have brought its own.
     ///
     /// # Errors
     /// As [`rdb::replace_keys`], or if a library cannot be loaded.
@@ -62,6 +63,9 @@ impl Server {
             let contents = rdb::replace_keys(&self.storage, file, expired_keys).await?;
             let libraries = self.parse_each_library(tenant, &contents.libraries.sources())?;
             self.replace_libraries(tenant, "import", &libraries).await?;
+            let indexes =
+                contents.indexes.0.iter().map(|(name, definition)| (name.clone(), Some(definition.clone())));
+            self.change_indexes(tenant, "import", indexes.collect()).await?;
             Ok(contents)
         })
     }

@@ -148,7 +148,7 @@ catalog! {
         EVICTED_KEYS_TOTAL = Counter("predis_evicted_keys_total", "keys", ["tenant"])
             "Keys that this node evicted as their primary to free memory.";
         SEARCH_DOCUMENTS = Gauge("predis_search_documents", "documents", ["tenant", "index"])
-            "Documents in this node's part of a search index.";
+            "Documents in this node's part of a search index. Beyond a tenant's 256 largest indexes, the rest are added up under an empty name.";
         SEARCH_MEMORY_BYTES = Gauge("predis_search_memory_bytes", "bytes", ["tenant", "index"])
             "The estimated memory of that part. It counts against the tenant's budget.";
         SEARCH_BACKLOG_KEYS = Gauge("predis_search_backlog_keys", "keys", ["tenant", "index"])

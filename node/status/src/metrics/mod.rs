@@ -284,15 +284,30 @@ fn keys(page: &mut Page, running: &Running) {
     }
 }
 
+/// The most indexes of a tenant that have series of their own. The smaller ones are added up under an empty name.
+const MAX_NAMED_INDEXES: usize = 256;
+
 fn search_indexes(page: &mut Page, running: &Running, tenants: &[(TenantId, &str)]) {
-    let indexes = running.serving.engine.indexes.all();
+    let mut all = Vec::new();
+    for (id, tenant) in tenants {
+        let indexes = running.serving.engine.indexes.of(*id).into_iter().map(|(name, index)| {
+            let summary = index.recent_summary();
+            (name, [summary.documents, summary.memory_bytes, summary.backlog, summary.unlinked_vectors])
+        });
+        let mut indexes: Vec<_> = indexes.collect();
+        if indexes.len() > MAX_NAMED_INDEXES {
+            indexes.sort_by_key(|(_, [_, memory_bytes, ..])| std::cmp::Reverse(*memory_bytes));
+            let add =
+                |sums: [u64; 4], (_, values): (_, [u64; 4])| std::array::from_fn(|at| sums[at] + values[at]);
+            let rest = indexes.drain(MAX_NAMED_INDEXES..).fold([0; 4], add);
+            indexes.push(("".into(), rest));
+        }
+        all.extend(indexes.into_iter().map(|(name, values)| (*tenant, name, values)));
+    }
     let mut samples: [Vec<_>; 4] = Default::default();
-    for ((tenant, name), index) in &indexes {
-        let Some((_, tenant)) = tenants.iter().find(|(id, _)| id == tenant) else { continue };
-        let summary = index.recent_summary();
-        let values = [summary.documents, summary.memory_bytes, summary.backlog, summary.unlinked_vectors];
+    for (tenant, name, values) in &all {
         for (family, value) in samples.iter_mut().zip(values) {
-            family.push(([("tenant", *tenant), ("index", name.as_str())], value));
+            family.push(([("tenant", *tenant), ("index", &**name)], *value));
         }
     }
     let [documents, memory_bytes, backlog, unlinked_vectors] = samples;

@@ -1,5 +1,6 @@
 //! Real servers' bytes, round trips, and bytes that were tampered with.
 
+mod indexes;
 mod json;
 mod pieces;
 mod samples;

@@ -115,8 +115,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .categories(&[Category::Pubsub])
         .role(Role::ReadOnly),
     CommandSpec::new(CommandId::PartitionSearch, -7, Group::Generic, "0.2.1")
-        .syntax("<SUMMARY | STATISTICS | RESULTS> digest partitions counts index [arg...]")
-        .summary("Executes the part of FT.INFO or FT.SEARCH that concerns some partitions of this node")
+        .syntax("task digest partitions counts index [arg...]")
+        .summary("Executes the part of FT.INFO, FT.SEARCH or FT.AGGREGATE that concerns some partitions of this node")
         .complexity("That of FT.SEARCH")
         .flags(&[Flag::Readonly, Flag::Noscript])
         .categories(&[Category::Search]),

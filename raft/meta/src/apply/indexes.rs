@@ -2,12 +2,10 @@
 
 use crate::{
     ClusterState, Outcome, Rejected,
-    limits::{
-        MAX_INDEX_BYTES, MAX_INDEX_DEFINITION_BYTES, MAX_INDEX_NAME_BYTES, MAX_TENANT_INDEX_BYTES,
-        MAX_TENANT_INDEXES, ensure, ensure_below_limit,
-    },
+    limits::{IndexLimits, MAX_INDEX_DEFINITION_BYTES, MAX_INDEX_NAME_BYTES, ensure, ensure_below_limit},
 };
-use predis_types::TenantId;
+use predis_types::{TenantId, index_alias};
+use std::sync::Arc;
 
 /// Returns the size of a definition, with the quotes and the comma of each argument.
 fn size_bytes(definition: &[String]) -> usize {
@@ -28,9 +26,13 @@ pub(super) fn set(
     if let Some(definition) = definition {
         check_limits(state, tenant, name, size_bytes(definition))?;
     }
-    let own = state.indexes.entry(tenant).or_default();
-    own.remove(name);
-    own.extend(definition.map(|definition| (name.to_owned(), definition.to_vec())));
+    let own = Arc::make_mut(state.indexes.entry(tenant).or_default());
+    match definition {
+        Some(definition) => drop(own.insert(name.into(), definition.into())),
+        None => {
+            own.retain(|other, definition| **other != *name && index_alias::target(definition) != Some(name))
+        }
+    }
     state.indexes.retain(|_, own| !own.is_empty());
     Ok(Outcome::Done)
 }
@@ -43,17 +45,15 @@ fn check_limits(
 ) -> Result<(), Rejected> {
     let is_valid = (1..=MAX_INDEX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     ensure(is_valid, "index name", name, "must have 1 to 256 bytes, and no control characters")?;
-    let others = || state.indexes().filter(|(owner, other, _)| (*owner, *other) != (tenant, name));
-    let own = || others().filter(|(owner, ..)| *owner == tenant);
-    ensure_below_limit("indexes", own().count(), MAX_TENANT_INDEXES)?;
-    let size_of = |(_, name, definition): (TenantId, &str, &[String])| name.len() + size_bytes(definition);
+    let own = || state.indexes_of(tenant).filter(|(other, _)| *other != name);
+    let limits = IndexLimits::at(state.metadata_version());
+    ensure_below_limit("indexes", own().count(), limits.tenant_count)?;
+    let size_of = |(name, definition): (&str, &[String])| name.len() + size_bytes(definition);
+    let own_bytes = new_bytes + own().map(size_of).sum::<usize>();
+    let of_others =
+        state.indexes.keys().filter(|other| **other != tenant).flat_map(|other| state.indexes_of(*other));
     let fits = new_bytes <= MAX_INDEX_DEFINITION_BYTES
-        && new_bytes + own().map(size_of).sum::<usize>() <= MAX_TENANT_INDEX_BYTES
-        && new_bytes + others().map(size_of).sum::<usize>() <= MAX_INDEX_BYTES;
-    ensure(
-        fits,
-        "index definition",
-        format!("{new_bytes} bytes"),
-        "must be at most 32 KiB each, 512 KiB a tenant, and 4 MiB in all",
-    )
+        && own_bytes <= limits.tenant_bytes
+        && own_bytes + of_others.map(size_of).sum::<usize>() <= limits.cluster_bytes;
+    ensure(fits, "index definition", format!("{new_bytes} bytes"), limits.rule)
 }

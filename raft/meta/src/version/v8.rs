@@ -1,4 +1,4 @@
-//! Version 8: the encoding of version 9. Golden files pin the bytes.
+//! Version 8: the encoding of version 9, without the action `DropIndexes`. Golden files pin the bytes.
 
 use super::chain::{Downgrade, Unsupported, Versioned};
 use super::v7::V7;

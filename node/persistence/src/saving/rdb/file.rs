@@ -6,7 +6,7 @@ use predis_engine::{Export, ExportReader};
 use predis_io::Pending;
 use predis_rdb::Checksum;
 use predis_shard::SnapshotError;
-use predis_types::{ClusterId, NodeId};
+use predis_types::{ClusterId, NodeId, TenantId};
 use std::collections::BTreeMap;
 
 /// Returns the text by which a node's saved files name that node.
@@ -30,9 +30,10 @@ pub struct RdbFile {
 }
 
 impl RdbFile {
-    /// Begins a file with the keys of `export`, and with the function libraries whose source code is given by name.
+    /// Begins a file with the keys of `export` and the tenant's search indexes, and with the function libraries whose source code is given by name.
     pub fn new(
         serving: &NodeStorage,
+        tenant: TenantId,
         export: Export,
         reader: ExportReader,
         libraries: &BTreeMap<String, String>,
@@ -46,9 +47,11 @@ impl RdbFile {
         if matches!(reader, ExportReader::Disk) {
             header.aux("predis-node", node_field_value(serving.cluster, serving.node()));
         }
-        if following::followed(&serving.meta.published().state).is_some() {
+        let state = serving.meta.published().state;
+        if following::followed(&state).is_some() {
             header.aux(FOLLOWING_FIELD, "1");
         }
+        header.indexes(state.indexes_of(tenant));
         libraries.values().for_each(|code| header.library(code.as_bytes()));
         RdbFile {
             header: Some(header.into_bytes().into()),

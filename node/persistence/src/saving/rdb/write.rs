@@ -70,7 +70,7 @@ async fn begin(serving: &NodeStorage, id: PartitionId) -> Result<RdbFile, ReadEr
     let libraries = || serving.meta.published().state.libraries(tenant).map(|all| all.texts.clone());
     let (export, libraries) =
         serving.engine.exports.begin(id, tenant, dialect, ExportReader::Disk, libraries).await?;
-    Ok(RdbFile::new(serving, export, ExportReader::Disk, &libraries.unwrap_or_default()))
+    Ok(RdbFile::new(serving, tenant, export, ExportReader::Disk, &libraries.unwrap_or_default()))
 }
 
 /// Writes and syncs the file. Each part is written while the next one is read.

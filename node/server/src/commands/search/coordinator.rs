@@ -1,9 +1,9 @@
-//! Asks the primaries of all partitions for their parts of FT.SEARCH or FT.INFO, and combines them.
+//! Asks the primaries of all partitions for their parts of FT.SEARCH, FT.AGGREGATE or FT.INFO, and combines them.
 //!
 //! Each request lists its partitions, and fails unless the node serves all of them, so a migrating partition is never missed
 //! or counted twice. A failed attempt is retried with the new placement.
 
-use super::participant::Task;
+use super::participant::{Task, deadline_us};
 use crate::commands::Request;
 use crate::context::retry_timeout;
 use crate::error::Error;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
 use predis_engine::LocalIndex;
 use predis_resp::Reply;
-use predis_search::{Hit, Results, Search, Statistics, Summary};
+use predis_search::{Aggregation, Hit, Results, Search, Statistics, Summary, Table};
 use predis_types::{NodeId, PartitionId};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
@@ -23,6 +23,8 @@ const MAX_BACKOFF: Duration = Duration::from_millis(100);
 /// At most this many results of a search on several nodes count as accesses.
 const MAX_TOUCHED: usize = 1024;
 
+pub(super) const INVALID_RESULTS: Error = Error::Message("a node sent invalid results");
+
 /// Returns the client's page of results. `args` begin with the index's name, and `search` was parsed from the others.
 pub(super) async fn search(
     request: &Request<'_>,
@@ -31,6 +33,22 @@ pub(super) async fn search(
     args: &[Bytes],
 ) -> Result<Results, Error> {
     retry(request, || async { Attempt::new(request, index, args)?.search(search).await }).await
+}
+
+/// Returns the rows of the aggregation that was parsed from the request.
+pub(super) async fn aggregate(
+    request: &Request<'_>,
+    index: &LocalIndex,
+    aggregation: &Aggregation,
+) -> Result<Table, Error> {
+    let attempt = || async {
+        let attempt = Attempt::new(request, index, &request.args[1..])?;
+        let statistics = attempt.statistics(&aggregation.search, Task::RowStatistics(aggregation)).await?;
+        attempt.ask_all(Task::Rows(aggregation, statistics.as_ref()), Some).await
+    };
+    let parts = retry(request, attempt).await?;
+    let deadline_us = deadline_us(request, aggregation.search.timeout_ms);
+    Ok(request.server.context.engine.executor.finish_aggregation(aggregation, parts, deadline_us)?)
 }
 
 /// Returns the state of the index that the request names.
@@ -90,13 +108,19 @@ impl<'a> Attempt<'a> {
         Ok(Attempt { request, index, args, partitions_by_node })
     }
 
-    async fn search(&self, search: &Search) -> Result<Results, Error> {
+    /// Returns the statistics of all nodes, for which `task` asks, or `None` if there is only one node.
+    async fn statistics(&self, search: &Search, task: Task<'_>) -> Result<Option<Statistics>, Error> {
         let mut statistics = (self.partitions_by_node.len() > 1).then(Statistics::default);
         if let Some(total) = statistics.as_mut().filter(|_| search.needs_statistics()) {
             let decode =
                 |reply| if let Reply::Bulk(bytes) = reply { Statistics::decode(&bytes) } else { None };
-            self.ask_all(Task::Statistics(search), decode).await?.iter().for_each(|part| total.add(part));
+            self.ask_all(task, decode).await?.iter().for_each(|part| total.add(part));
         }
+        Ok(statistics)
+    }
+
+    async fn search(&self, search: &Search) -> Result<Results, Error> {
+        let statistics = self.statistics(search, Task::Statistics(search)).await?;
         let parts = self.ask_all(Task::Results(search, statistics.as_ref()), Results::decode).await?;
         let results = Results::merge(search, parts);
         if statistics.is_some() {
@@ -122,31 +146,31 @@ impl<'a> Attempt<'a> {
             calls.push(self.ask(*node, partitions, task).boxed());
         }
         let replies = join_all(calls).await;
-        replies
-            .into_iter()
-            .map(|reply| decode(reply?).ok_or(Error::Message("a node sent invalid results")))
-            .collect()
+        replies.into_iter().map(|reply| decode(reply?).ok_or(INVALID_RESULTS)).collect()
     }
 
     async fn ask(&self, node: NodeId, partitions: &[PartitionId], task: Task<'_>) -> Result<Reply, Error> {
-        let Request { server, session, .. } = self.request;
-        if node == server.context.node() {
+        if node == self.request.server.context.node() {
             // The other nodes get their requests first, so that all work at the same time.
             if self.partitions_by_node.len() > 1 {
                 tokio::task::yield_now().await;
             }
             return task.execute(self.request, self.index, partitions).await;
         }
-        let unreachable =
-            |error| Error::Raw(format!("CLUSTERDOWN the search cannot reach node {node}: {error}"));
-        // A long search must not hold up the commands of other clients on a shared connection.
-        let connection = server.proxy.upstream(session)?.exclusive(node).await.map_err(unreachable)?;
-        let reply =
-            connection.call(&task.command(self.index, partitions, self.args)).await.map_err(unreachable)?;
-        connection.recycle();
-        match reply {
-            Reply::Error(line) => Err(Error::Raw(line.into_owned())),
-            reply => Ok(reply),
-        }
+        call(self.request, node, &task.command(self.index, partitions, self.args)).await
+    }
+}
+
+/// Executes a command on another node, as the client's user.
+pub(super) async fn call(request: &Request<'_>, node: NodeId, command: &[Bytes]) -> Result<Reply, Error> {
+    let unreachable = |error| Error::Raw(format!("CLUSTERDOWN the search cannot reach node {node}: {error}"));
+    // A long search must not hold up the commands of other clients on a shared connection.
+    let connection =
+        request.server.proxy.upstream(request.session)?.exclusive(node).await.map_err(unreachable)?;
+    let reply = connection.call(command).await.map_err(unreachable)?;
+    connection.recycle();
+    match reply {
+        Reply::Error(line) => Err(Error::Raw(line.into_owned())),
+        reply => Ok(reply),
     }
 }

@@ -1,14 +1,14 @@
-//! Creates, changes and drops indexes. A definition consists of the arguments of FT.CREATE, and is part of the cluster metadata.
+//! Creates, changes and drops indexes and their aliases. A definition consists of the arguments of FT.CREATE, and is part of the cluster metadata.
 
-use super::{UNKNOWN_INDEX, authorize, coordinator, open};
+use super::{authorize, coordinator, open, unknown_index};
 use crate::commands::{Request, is_keyword};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_engine::LocalIndex;
-use predis_meta::{Action, ClusterState, SEARCH_VERSION};
+use predis_meta::{Action, ClusterState};
 use predis_resp::{CommandId, KeyFlag, Reply};
 use predis_search::{Schema, Search};
-use predis_types::Database;
+use predis_types::{Database, index_alias};
 
 /// The search that finds the next documents for DD to delete.
 const NEXT_DOCUMENTS: [&str; 7] = ["*", "NOCONTENT", "LIMIT", "0", "100000", "TIMEOUT", "0"];
@@ -31,7 +31,7 @@ pub(super) async fn create(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.ALTER index SCHEMA ADD field ...`
 pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
-    open(request, &request.args[1])?;
+    let (name, _) = open(request, &request.args[1])?;
     let added = match &request.args[2..] {
         [schema, add, fields @ ..] if is_keyword(schema, "SCHEMA") && is_keyword(add, "ADD") => {
             texts(fields)?
@@ -41,10 +41,9 @@ pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
         }
         _ => return Err(Error::Message("ALTER must be followed by SCHEMA ADD")),
     };
-    // They must be fields by themselves, and not further options of the last field.
-    Schema::parse(&[&["SCHEMA".to_owned()], &added[..]].concat())?;
-    change(request, &request.args[1], |current| {
-        let definition = [current.ok_or_else(|| Error::Raw(UNKNOWN_INDEX.to_owned()))?, &added].concat();
+    Schema::count_fields(&added)?;
+    change(request, name.as_bytes(), |current| {
+        let definition = [current.ok_or_else(|| unknown_index(request, name.as_bytes()))?, &added].concat();
         Schema::parse(&definition)?;
         Ok(Some(definition))
     })
@@ -53,7 +52,7 @@ pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.DROPINDEX index [DD]`. The documents are deleted first, so that the command can be repeated after a failure.
 pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
-    let index = open(request, &request.args[1])?;
+    let (name, index) = open(request, &request.args[1])?;
     match &request.args[2..] {
         [] => {}
         // Older versions of redis-py send an empty argument in place of DD.
@@ -61,7 +60,39 @@ pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
         [option] if is_keyword(option, "DD") => delete_documents(request, &index).await?,
         _ => return Err(Error::Syntax),
     }
-    change(request, &request.args[1], |_| Ok(None)).await
+    change(request, name.as_bytes(), |_| Ok(None)).await
+}
+
+/// `FT.ALIASADD alias index` and `FT.ALIASUPDATE alias index`
+pub(super) async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
+    let (name, _) = open(request, &request.args[2])?;
+    ensure_may_change_alias(request)?;
+    change(request, &request.args[1], |current| match current.map(index_alias::target) {
+        Some(None) => Err(Error::Raw("Alias conflicts with an existing index name".to_owned())),
+        Some(Some(other)) if request.spec.id == CommandId::FtAliasadd && *other != *name => {
+            Err(Error::Raw("Alias already exists".to_owned()))
+        }
+        _ => Ok(Some(index_alias::definition(&name))),
+    })
+    .await
+}
+
+/// `FT.ALIASDEL alias`
+pub(super) async fn remove_alias(request: &Request<'_>) -> Result<Reply, Error> {
+    ensure_may_change_alias(request)?;
+    change(request, &request.args[1], |current| match current.and_then(index_alias::target) {
+        Some(_) => Ok(None),
+        None => Err(Error::Raw("Alias does not exist".to_owned())),
+    })
+    .await
+}
+
+/// Checks that the client may read the index for which an existing alias stands.
+fn ensure_may_change_alias(request: &Request<'_>) -> Result<(), Error> {
+    match open(request, &request.args[1]) {
+        Err(denied @ Error::NoPermission(_)) => Err(denied),
+        _ => Ok(()),
+    }
 }
 
 async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(), Error> {
@@ -84,8 +115,9 @@ async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(
 
 /// `FT._LIST`
 pub(super) fn list(request: &Request<'_>) -> Reply {
-    let visible = names(request).into_iter().filter(|name| open(request, name.as_bytes()).is_ok());
-    Reply::Set(visible.map(Reply::bulk).collect())
+    let all = request.server.context.engine.indexes.of(request.session.tenant());
+    let visible = all.keys().filter(|name| open(request, name.as_bytes()).is_ok());
+    Reply::Set(visible.map(|name| Reply::bulk(name.to_string())).collect())
 }
 
 /// Drops the client's indexes if the request was a FLUSHALL, or a FLUSHDB of their database. Redis does that too, and test
@@ -93,18 +125,13 @@ pub(super) fn list(request: &Request<'_>) -> Reply {
 pub(crate) async fn drop_indexes_after_flush(request: &Request<'_>) -> Result<(), Error> {
     let is_flush = request.spec.id == CommandId::Flushall
         || request.spec.id == CommandId::Flushdb && request.session.database() == Database::FIRST;
-    if is_flush {
-        for name in names(request) {
-            change(request, name.as_bytes(), |_| Ok(None)).await?;
-        }
-    }
+    let tenant = request.session.tenant();
+    let has_indexes = || request.server.context.meta.published().state.indexes().contains_key(&tenant);
+    while is_flush
+        && has_indexes()
+        && request.propose(|state| Ok(state.plan_dropping_indexes(tenant))).await?
+    {}
     Ok(())
-}
-
-fn names(request: &Request<'_>) -> Vec<String> {
-    let state = request.server.context.meta.published().state;
-    let own = state.indexes().filter(|(tenant, ..)| *tenant == request.session.tenant());
-    own.map(|(_, name, _)| name.to_owned()).collect()
 }
 
 fn text(arg: &[u8]) -> Result<String, Error> {
@@ -125,10 +152,11 @@ async fn change(
     let tenant = request.session.tenant();
     let name = text(name)?;
     let build_action = |state: &ClusterState| -> Result<Option<Action>, Error> {
-        if state.metadata_version() < SEARCH_VERSION {
-            return Err(Error::Message("indexes cannot be used until all nodes are upgraded"));
-        }
-        Ok(state.plan_index_change(tenant, &name, update(state.index(tenant, &name))?))
+        let definition = update(state.index(tenant, &name))?;
+        state
+            .ensure_search(definition.as_deref().is_some_and(predis_search::is_extended))
+            .map_err(Error::Message)?;
+        Ok(state.plan_index_change(tenant, &name, definition))
     };
     request.propose(build_action).await.map(|_| Reply::ok())
 }

@@ -1,14 +1,17 @@
 //! The FT commands. Any node accepts them, on any port, and replies for the whole cluster.
 //!
 //! ```text
-//! FT.CREATE, ALTER, DROPINDEX   definitions.rs changes the cluster metadata
-//! FT.SEARCH, FT.INFO            coordinator.rs asks each primary -> PARTITION SEARCH -> participant.rs -> the engine
+//! FT.CREATE, ALTER, DROPINDEX, ALIAS*   definitions.rs changes the cluster metadata
+//! FT.SEARCH, AGGREGATE, INFO            coordinator.rs asks each primary -> PARTITION SEARCH -> participant.rs -> the engine
+//! FT.CURSOR                             cursors.rs, on the node that has coordinated the aggregation
 //! ```
 
 mod coordinator;
+mod cursors;
 mod definitions;
 mod participant;
 
+pub(crate) use cursors::Cursors;
 pub(crate) use definitions::drop_indexes_after_flush;
 
 use super::Request;
@@ -16,12 +19,9 @@ use crate::access::NoPermission;
 use crate::error::{Error, quoted};
 use predis_engine::LocalIndex;
 use predis_resp::{CommandId, KeyFlag, Reply};
-use predis_search::{Schema, Search};
+use predis_search::{Aggregation, Schema, Search};
 use predis_types::Database;
 use std::sync::Arc;
-
-/// Clients recognize a missing index by Redis's texts, which differ between commands.
-const UNKNOWN_INDEX: &str = "Unknown index name";
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let protocol = request.session.protocol();
@@ -29,19 +29,33 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         CommandId::FtCreate => definitions::create(request).await,
         CommandId::FtAlter => definitions::alter(request).await,
         CommandId::FtDropindex => definitions::drop_index(request).await,
+        CommandId::FtAliasadd | CommandId::FtAliasupdate => definitions::set_alias(request).await,
+        CommandId::FtAliasdel => definitions::remove_alias(request).await,
         CommandId::FtList => Ok(definitions::list(request)),
         CommandId::FtInfo => {
-            let index = open(request, &request.args[1])?;
+            let (name, index) = open(request, &request.args[1])?;
             let summary = coordinator::summarize(request, &index).await?;
             let library = request.session.labels().lib_name.clone();
-            Ok(summary.into_reply(request.args[1].clone(), &index.schema, protocol, &library))
+            let cursors = request.server.cursors.counts(request.session.tenant(), &name);
+            Ok(summary.into_reply(name.to_string().into(), &index.schema, cursors, protocol, &library))
         }
         CommandId::FtSearch => {
-            let index = open(request, &request.args[1])?;
+            let (_, index) = open(request, &request.args[1])?;
             let search = Search::parse(&index.schema, &request.args[2..])?;
             let results = coordinator::search(request, &index, &search, &request.args[1..]).await?;
             Ok(results.into_reply(&search, protocol))
         }
+        CommandId::FtAggregate => {
+            let (name, index) = open(request, &request.args[1])?;
+            request.server.context.meta.published().state.ensure_search(true).map_err(Error::Message)?;
+            let aggregation = Aggregation::parse(&index.schema, &request.args[2..])?;
+            let mut table = coordinator::aggregate(request, &index, &aggregation).await?;
+            match aggregation.cursor {
+                Some(options) => cursors::open_cursor(request, name, table, options),
+                None => Ok(table.read(usize::MAX).into_reply(protocol)),
+            }
+        }
+        CommandId::FtCursorRead | CommandId::FtCursorDel => cursors::run(request).await,
         _ => participant::run(request).await,
     }
 }
@@ -52,20 +66,29 @@ impl From<predis_search::Error> for Error {
     }
 }
 
-/// Returns one of the client's indexes, if it may read the keys.
-fn open(request: &Request<'_>, name: &[u8]) -> Result<Arc<LocalIndex>, Error> {
+/// Returns one of the client's indexes and its name, given that or an alias, if the client may read the keys.
+fn open(request: &Request<'_>, name: &[u8]) -> Result<(Arc<str>, Arc<LocalIndex>), Error> {
     let text = str::from_utf8(name).ok().filter(|_| request.session.database() == Database::FIRST);
-    let index =
+    let found =
         text.and_then(|name| request.server.context.engine.indexes.get(request.session.tenant(), name));
-    let index = index.ok_or_else(|| match request.spec.id {
-        CommandId::FtSearch => Error::Raw(format!("No such index {}", quoted(name))),
+    let (name, index) = found.ok_or_else(|| unknown_index(request, name))?;
+    authorize(request, &index.schema, KeyFlag::Access)?;
+    Ok((name, index))
+}
+
+/// Clients recognize a missing index by Redis's texts, which differ between commands and releases. So most errors have an old text and
+/// the new one. Some clients compare that of FT.DROPINDEX as a whole.
+fn unknown_index(request: &Request<'_>, name: &[u8]) -> Error {
+    let name = quoted(name);
+    match request.spec.id {
+        CommandId::FtSearch | CommandId::FtAggregate => {
+            Error::Raw(format!("No such index {name} (Index not found)"))
+        }
         CommandId::FtDropindex => Error::Raw("Unknown Index name".to_owned()),
         // The coordinator's metadata is newer or older than this node's.
         CommandId::PartitionSearch => Error::TryAgain,
-        _ => Error::Raw(UNKNOWN_INDEX.to_owned()),
-    })?;
-    authorize(request, &index.schema, KeyFlag::Access)?;
-    Ok(index)
+        _ => Error::Raw(format!("Unknown index name (Index not found: {name})")),
+    }
 }
 
 /// Checks that the client may access every key that an index could cover.

@@ -1,12 +1,12 @@
-//! One node's part of FT.SEARCH or FT.INFO, and the command PARTITION SEARCH, which asks another node for it.
+//! One node's part of FT.SEARCH, FT.AGGREGATE or FT.INFO, and the command PARTITION SEARCH, which asks another node for it.
 
 use super::open;
-use crate::commands::{Request, is_keyword};
+use crate::commands::Request;
 use crate::error::Error;
 use bytes::Bytes;
 use predis_engine::{IndexRequest, LocalIndex, Rejection, SearchError};
 use predis_resp::Reply;
-use predis_search::{Results, Search, Statistics, Summary};
+use predis_search::{Aggregation, Results, Search, Statistics, Summary};
 use predis_types::PartitionId;
 
 /// The timeout of a search without TIMEOUT. It includes the wait for an index that is being built.
@@ -22,6 +22,17 @@ pub(super) enum Task<'a> {
     Statistics(&'a Search),
     /// There are no statistics if the node is the only one.
     Results(&'a Search, Option<&'a Statistics>),
+    /// The same two for an aggregation.
+    RowStatistics(&'a Aggregation),
+    Rows(&'a Aggregation, Option<&'a Statistics>),
+}
+
+/// Returns when work that begins now has to end, given the value of TIMEOUT.
+pub(super) fn deadline_us(request: &Request<'_>, timeout_ms: Option<u64>) -> u64 {
+    match timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS) {
+        0 => u64::MAX,
+        timeout_ms => request.server.context.clock.mono_us().saturating_add(timeout_ms.saturating_mul(1000)),
+    }
 }
 
 impl Task<'_> {
@@ -36,6 +47,8 @@ impl Task<'_> {
             Task::Summary => ("SUMMARY", None),
             Task::Statistics(_) => ("STATISTICS", None),
             Task::Results(_, statistics) => ("RESULTS", statistics),
+            Task::RowStatistics(_) => ("ROWSTATISTICS", None),
+            Task::Rows(_, statistics) => ("ROWS", statistics),
         };
         let head = [
             "PARTITION".into(),
@@ -55,25 +68,24 @@ impl Task<'_> {
         index: &LocalIndex,
         partitions: &[PartitionId],
     ) -> Result<Reply, Error> {
-        let context = &request.server.context;
-        let timeout_ms = match self {
-            Task::Summary => SUMMARY_TIMEOUT_MS,
-            Task::Statistics(search) | Task::Results(search, _) => {
-                search.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS)
-            }
+        let part = |timeout_ms| {
+            let deadline_us = deadline_us(request, timeout_ms);
+            IndexRequest { caller: request.session.caller(), index, partitions, deadline_us }
         };
-        let timeout_us = if timeout_ms == 0 { u64::MAX } else { timeout_ms.saturating_mul(1000) };
-        let deadline_us = context.clock.mono_us().saturating_add(timeout_us);
-        let part = IndexRequest { caller: request.session.caller(), index, partitions, deadline_us };
-        let executor = &context.engine.executor;
+        let executor = &request.server.context.engine.executor;
         let result = match self {
-            Task::Summary => executor.summarize_index(part).await.map(Summary::encode),
-            Task::Statistics(search) => executor
-                .search_statistics(part, search)
-                .await
-                .map(|statistics| Reply::Bulk(statistics.encode())),
+            Task::Summary => {
+                executor.summarize_index(part(Some(SUMMARY_TIMEOUT_MS))).await.map(Summary::encode)
+            }
+            Task::Statistics(search) | Task::RowStatistics(Aggregation { search, .. }) => {
+                let statistics = executor.search_statistics(part(search.timeout_ms), search).await;
+                statistics.map(|statistics| Reply::Bulk(statistics.encode()))
+            }
             Task::Results(search, statistics) => {
-                executor.search(part, search, statistics).await.map(Results::encode)
+                executor.search(part(search.timeout_ms), search, statistics).await.map(Results::encode)
+            }
+            Task::Rows(aggregation, statistics) => {
+                executor.aggregate(part(aggregation.search.timeout_ms), aggregation, statistics).await
             }
         };
         result.map_err(to_error)
@@ -96,7 +108,7 @@ fn to_error(error: SearchError) -> Error {
     }
 }
 
-/// `PARTITION SEARCH SUMMARY|STATISTICS|RESULTS digest partitions statistics index [query [option ...]]`
+/// `PARTITION SEARCH task digest partitions statistics index [query [option ...]]`
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     let [_, _, kind, digest, partitions, statistics, name, args @ ..] = request.args else {
         return Err(Error::Syntax);
@@ -106,17 +118,20 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     if !partitions.is_sorted_by(|left, right| left < right) {
         return Err(Error::Syntax);
     }
-    let index = open(request, name)?;
+    let (_, index) = open(request, name)?;
     if *digest != index.schema.digest.to_string() {
         return Err(Error::TryAgain);
     }
-    let search = (!is_keyword(kind, "SUMMARY")).then(|| Search::parse(&index.schema, args)).transpose()?;
     let statistics = Statistics::decode(statistics);
-    let task = match &search {
-        None => Task::Summary,
-        Some(search) if is_keyword(kind, "STATISTICS") => Task::Statistics(search),
-        Some(search) if is_keyword(kind, "RESULTS") => Task::Results(search, statistics.as_ref()),
-        Some(_) => return Err(Error::Syntax),
+    let search = || Search::parse(&index.schema, args);
+    let aggregation = || Aggregation::parse(&index.schema, args);
+    let task = match &kind.to_ascii_uppercase()[..] {
+        b"SUMMARY" => Task::Summary,
+        b"STATISTICS" => Task::Statistics(&search()?),
+        b"RESULTS" => Task::Results(&search()?, statistics.as_ref()),
+        b"ROWSTATISTICS" => Task::RowStatistics(&aggregation()?),
+        b"ROWS" => Task::Rows(&aggregation()?, statistics.as_ref()),
+        _ => return Err(Error::Syntax),
     };
     task.execute(request, &index, &partitions).await
 }

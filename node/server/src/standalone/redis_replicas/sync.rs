@@ -230,7 +230,13 @@ impl Sync<'_> {
         if self.is_psync {
             self.write(format!("+FULLRESYNC {id} {offset}\r\n").as_bytes()).await?;
         }
-        let mut file = RdbFile::new(&self.server.storage, export, ExportReader::Client, libraries);
+        let mut file = RdbFile::new(
+            &self.server.storage,
+            self.session.tenant(),
+            export,
+            ExportReader::Client,
+            libraries,
+        );
         if self.options.skips_keys {
             file.skip_keys();
         }

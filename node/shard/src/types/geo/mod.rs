@@ -8,11 +8,12 @@ use predis_resp::Reply;
 use super::Kind;
 use super::sorted_set::{Adding, score};
 use crate::collection::Fields;
-use crate::commands::{double, word};
+use crate::commands::double;
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
-use sphere::{MAX_LATITUDE, MAX_LONGITUDE, Point};
+use predis_types::earth::{self, MAX_LATITUDE, MAX_LONGITUDE};
+use sphere::Point;
 
 /// `GEOPOS key [member ...]`
 pub(crate) fn positions(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
@@ -39,13 +40,8 @@ fn place(set: Fields<'_>, member: &[u8]) -> Option<Point> {
 }
 
 fn metres(unit: &[u8]) -> Result<f64, CommandError> {
-    match &*word(unit) {
-        b"M" => Ok(1.0),
-        b"KM" => Ok(1000.0),
-        b"FT" => Ok(0.3048),
-        b"MI" => Ok(1609.34),
-        _ => Err(CommandError::Other("ERR unsupported unit provided. please use M, KM, FT, MI")),
-    }
+    earth::metres_per(unit)
+        .ok_or(CommandError::Other("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
 fn coordinates(point: Point) -> Reply {

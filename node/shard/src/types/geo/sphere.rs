@@ -2,12 +2,9 @@
 
 use std::ops::Range;
 
-/// The limits of the Web Mercator projection.
-pub(super) const MAX_LATITUDE: f64 = 85.051_128_78;
-pub(super) const MAX_LONGITUDE: f64 = 180.0;
+use predis_types::earth::{self, MAX_LATITUDE, MAX_LONGITUDE};
 
 const BITS: u32 = 26;
-const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 
 /// In degrees.
 #[derive(Clone, Copy)]
@@ -47,16 +44,9 @@ impl Point {
         interleave(cell(self.longitude, MAX_LONGITUDE), cell(self.latitude, max_latitude))
     }
 
-    /// In metres, by the haversine formula.
+    /// In metres.
     pub(super) fn distance(self, to: Point) -> f64 {
-        let (from_y, to_y) = (self.latitude.to_radians(), to.latitude.to_radians());
-        let across = ((to.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
-        if across == 0.0 {
-            return EARTH_RADIUS_M * (to_y - from_y).abs();
-        }
-        let along = ((to_y - from_y) / 2.0).sin();
-        2.0 * EARTH_RADIUS_M
-            * (along * along + from_y.cos() * to_y.cos() * across * across).sqrt().min(1.0).asin()
+        earth::distance_m([self.longitude, self.latitude], [to.longitude, to.latitude])
     }
 }
 
@@ -77,10 +67,10 @@ impl Shape {
             Shape::Circle { radius } => (radius, radius),
             Shape::Box { width, height } => (width / 2.0, height / 2.0),
         };
-        let north = (north_m / EARTH_RADIUS_M).to_degrees();
+        let north = (north_m / earth::RADIUS_M).to_degrees();
         // Meridians are closest at the edge that is nearer to a pole.
         let narrowest = (centre.latitude.abs() + north).min(MAX_LATITUDE).to_radians().cos();
-        let east = 2.0 * (east_m / EARTH_RADIUS_M / 2.0 / narrowest).min(1.0).asin().to_degrees();
+        let east = 2.0 * (east_m / earth::RADIUS_M / 2.0 / narrowest).min(1.0).asin().to_degrees();
         let cells = (2.0 * MAX_LATITUDE / north).min(2.0 * MAX_LONGITUDE / east);
         let shift = BITS - (cells.log2() as u32).clamp(1, BITS);
         let (x, y) =

@@ -188,6 +188,7 @@ fn independent_actions() -> Vec<Action> {
             definition: Some(["SCHEMA", "title", "TEXT"].map(String::from).into()),
             expect: None,
         },
+        Action::DropIndexes { tenant: TenantId(0) },
         Action::SetDiskFailing { node: NodeId(2), incarnation: Incarnation(3), failing: true },
         Action::Stopping { node: NodeId(2), incarnation: Incarnation(3) },
         Action::Depose { node: NodeId(2), incarnation: Incarnation(3) },

@@ -1,0 +1,154 @@
+//! The definitions of search indexes in an RDB file or a replication stream. Their syntax is not checked here.
+//!
+//! Predis writes each into an auxiliary field, which a Redis skips whether or not it has the search module.
+
+use crate::Encoder;
+use bytes::{Bytes, BytesMut};
+use predis_resp::{Limits, RequestDecoder, encode_command};
+use predis_types::index_alias;
+use std::collections::BTreeMap;
+
+/// The auxiliary field. Its value is the index's name and its definition, encoded like a command.
+pub(crate) const INDEX_FIELD: &str = "predis-index";
+
+/// One change of the definitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IndexChange {
+    /// An index gets these arguments of FT.CREATE, or an alias gets its [definition](index_alias).
+    Define(String, Vec<String>),
+    /// An index gains these fields.
+    AddFields(String, Vec<String>),
+    /// An index is dropped together with its aliases.
+    DropIndex(String),
+    /// An alias is dropped.
+    DropAlias(String),
+    /// All are dropped, by a flush.
+    DropAll,
+    /// Something is left behind, which this describes.
+    Omit(String),
+}
+
+impl IndexChange {
+    /// Interprets a command that has succeeded on a Redis. Returns `None` unless it belongs to the search module and writes no key.
+    pub fn of_command(args: &[Bytes]) -> Option<IndexChange> {
+        let (command, rest) = args
+            .split_first()
+            .filter(|(name, _)| name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case(b"FT.")))?;
+        let command = String::from_utf8_lossy(command).to_ascii_uppercase();
+        let mut texts: Vec<String> =
+            rest.iter().map(|arg| String::from_utf8_lossy(arg).into_owned()).collect();
+        let name = if texts.is_empty() { String::new() } else { texts.remove(0) };
+        // Redis replicates variants that tolerate a repetition, such as `FT._CREATEIFNX`.
+        let verb =
+            command["FT.".len()..].trim_start_matches('_').trim_end_matches("IFNX").trim_end_matches("IFX");
+        Some(match (verb, &texts[..]) {
+            ("SUGADD" | "SUGDEL", _) => return None,
+            ("CREATE", _) => IndexChange::Define(name, texts),
+            ("ALTER", _) => {
+                let start = texts.iter().position(|word| word.eq_ignore_ascii_case("ADD"))?;
+                IndexChange::AddFields(name, texts.split_off(start + 1))
+            }
+            // The deletions of DD are replicated by themselves.
+            ("DROP" | "DROPINDEX", _) => IndexChange::DropIndex(name),
+            ("ALIASADD" | "ALIASUPDATE", [index]) => {
+                IndexChange::Define(name, index_alias::definition(index))
+            }
+            ("ALIASDEL", _) => IndexChange::DropAlias(name),
+            _ => IndexChange::Omit(format!("the effect of {command} on {name:?}")),
+        })
+    }
+
+    /// Returns the command that makes the change, unless a flush does or nothing does.
+    pub fn to_command(&self) -> Option<Vec<Bytes>> {
+        let command = |start: &[&str], rest: &[String]| {
+            start
+                .iter()
+                .copied()
+                .chain(rest.iter().map(String::as_str))
+                .map(|word| word.to_owned().into())
+                .collect()
+        };
+        Some(match self {
+            IndexChange::Define(name, definition) => match index_alias::target(definition) {
+                Some(index) => command(&["FT.ALIASUPDATE", name, index], &[]),
+                None => command(&["FT.CREATE", name], definition),
+            },
+            IndexChange::AddFields(name, fields) => command(&["FT.ALTER", name, "SCHEMA", "ADD"], fields),
+            IndexChange::DropIndex(name) => command(&["FT.DROPINDEX", name], &[]),
+            IndexChange::DropAlias(name) => command(&["FT.ALIASDEL", name], &[]),
+            IndexChange::DropAll | IndexChange::Omit(_) => return None,
+        })
+    }
+
+    /// Reads the value of [`INDEX_FIELD`].
+    pub(crate) fn of_field(value: &[u8]) -> IndexChange {
+        let args = RequestDecoder::new(Limits::default())
+            .decode(&mut BytesMut::from(value))
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        let mut texts = args.iter().map(|arg| String::from_utf8_lossy(arg).into_owned());
+        match texts.next() {
+            Some(name) => IndexChange::Define(name, texts.collect()),
+            None => IndexChange::Omit("a search index whose definition cannot be read".to_owned()),
+        }
+    }
+}
+
+/// The definitions of indexes and aliases, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Indexes(pub BTreeMap<String, Vec<String>>);
+
+impl Indexes {
+    /// Applies a change, and returns the names whose definitions may differ afterwards.
+    pub fn apply(&mut self, change: IndexChange) -> Vec<String> {
+        match change {
+            IndexChange::Define(name, definition) => {
+                self.0.insert(name.clone(), definition);
+                vec![name]
+            }
+            IndexChange::AddFields(name, fields) => {
+                let name = self.resolve(name);
+                self.0
+                    .get_mut(&name)
+                    .map(|definition| definition.extend(fields))
+                    .map(|()| name)
+                    .into_iter()
+                    .collect()
+            }
+            IndexChange::DropIndex(name) => {
+                let name = self.resolve(name);
+                self.0.retain(|other, definition| {
+                    *other != name && index_alias::target(definition) != Some(&name)
+                });
+                vec![name]
+            }
+            IndexChange::DropAlias(name) => self.0.remove(&name).map(|_| name).into_iter().collect(),
+            IndexChange::DropAll => std::mem::take(&mut self.0).into_keys().collect(),
+            IndexChange::Omit(_) => Vec::new(),
+        }
+    }
+
+    fn resolve(&self, name: String) -> String {
+        self.0
+            .get(&name)
+            .and_then(|definition| index_alias::target(definition))
+            .map_or(name.clone(), str::to_owned)
+    }
+}
+
+impl Encoder {
+    /// Appends the definitions of search indexes. Aliases come last, so that a reader can create them in order.
+    pub fn indexes<'a>(&mut self, all: impl Iterator<Item = (&'a str, &'a [String])>) {
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|(_, definition)| index_alias::target(definition).is_some());
+        for (name, definition) in all {
+            let mut value = BytesMut::new();
+            encode_command(
+                &[name].into_iter().chain(definition.iter().map(String::as_str)).collect::<Vec<_>>(),
+                &mut value,
+            );
+            self.aux(INDEX_FIELD, value);
+        }
+    }
+}
