@@ -3,7 +3,7 @@
 usage: PYTHONPATH=tests:.ci/acceptance python benches/vector_search.py PREDIS TRANSLATION [--cache FILE]
 
 TRANSLATION is Debian's unpacked `Translation-en`, which has the descriptions of all packages. The script needs Redis 8's
-`redis-server` on the PATH, and the packages pytest, redis, hiredis, faiss-cpu, onnxruntime, tokenizers and huggingface-hub.
+`redis-server` on the PATH, and the packages pytest, redis, hiredis, faiss-cpu, onnxruntime, tokenizers 0.23 and huggingface-hub.
 """
 
 import argparse
@@ -31,6 +31,7 @@ QUERIES = 1000
 FLAT_QUERIES = 100
 NEIGHBOURS = 10
 BREADTHS = (10, 20, 30, 50, 100)
+DEFAULT_BREADTH = 50
 ROUNDS = 3
 BATCH = 100
 
@@ -84,6 +85,11 @@ class Target(ABC):
                 raise reply
         return reply
 
+    def cpu_seconds(self) -> float:
+        """Returns the CPU time that the server has used."""
+        cpu = self.server.client.info("cpu")
+        return float(cpu["used_cpu_sys"] + cpu["used_cpu_user"])
+
     @abstractmethod
     def write(self, vectors: Vectors, added: range, removed: range) -> None:
         """Changes documents, and returns once the graph has them."""
@@ -105,8 +111,13 @@ class Predis(Target):
     def write(self, vectors: Vectors, added: range, removed: range) -> None:
         """Polls FT.INFO, because vectors are linked in the background."""
         self.call(*(("DEL", at) for at in removed), *(("HSET", at, "v", vectors[at].tobytes()) for at in added))
-        while (info := self.server.client.ft("i").info())["unlinked_vectors"] or info["indexing"]:
+        while self.is_busy():
             time.sleep(0.02)
+
+    def is_busy(self) -> bool:
+        """Returns true while the index has work in the background."""
+        info = self.server.client.ft("i").info()
+        return any(info[field] for field in ("indexing", "unlinked_vectors", "retired_vectors"))
 
     def nearest(self, query: bytes, breadth: int) -> list[bytes]:
         """Sends FT.SEARCH."""
@@ -135,25 +146,58 @@ def measure(target: Target, queries: Vectors, breadth: int) -> tuple[float, list
     return (time.perf_counter() - began) / len(queries), results
 
 
-def compare_graphs(phase: str, targets: list[Target], vectors: Vectors, stored: range) -> None:
-    """Prints the best of several alternating rounds. A result is correct if it is as near as the true tenth neighbour."""
+def recall(results: list[list[bytes]], vectors: Vectors, stored: range) -> float:
+    """Returns the share of results that are as near as the true tenth neighbour. The queries may have been repeated."""
     queries = vectors[-QUERIES:]
     similarities, _ = faiss.knn(queries, vectors[stored.start : stored.stop], NEIGHBOURS, faiss.METRIC_INNER_PRODUCT)
+    asked = np.arange(len(results)) % QUERIES
+    found = np.einsum("qnd,qd->qn", vectors[np.array(results).astype(int)], queries[asked])
+    return float(np.mean(found >= similarities[asked, -1:] - 1e-6))
+
+
+def compare_graphs(phase: str, targets: list[Target], vectors: Vectors, stored: range) -> None:
+    """Prints the best of several alternating rounds."""
+    queries = vectors[-QUERIES:]
     for breadth in BREADTHS:
         rounds = [[measure(target, queries, breadth) for target in targets] for _ in range(ROUNDS)]
         cells = []
         for seconds, results in map(min, zip(*rounds, strict=True)):
-            found = np.einsum("qnd,qd->qn", vectors[np.array(results).astype(int)], queries)
-            cells.append(f"{np.mean(found >= similarities[:, -1:] - 1e-6):.3f} | {1 / seconds:.0f}")
+            cells.append(f"{recall(results, vectors, stored):.3f} | {1 / seconds:.0f}")
         print(f"| {phase} | {breadth} | {' | '.join(cells)} |", flush=True)
 
 
-def compare_scans(predis: Predis, vectors: Vectors) -> None:
+def report_searches(phase: str, predis: Predis, vectors: Vectors, stored: range) -> None:
+    """Repeats the queries until the index is idle, and prints their latency and recall."""
+    seconds: list[float] = []
+    results: list[list[bytes]] = []
+    while not results or predis.is_busy():
+        for query in vectors[-QUERIES:]:
+            began = time.perf_counter()
+            results.append(predis.nearest(query.tobytes(), DEFAULT_BREADTH))
+            seconds.append(time.perf_counter() - began)
+    median, p99, longest = 1e3 * np.percentile(seconds, [50, 99, 100])
+    print(f"| {phase} | {sum(seconds):.1f} | {median:.2f} | {p99:.2f} | {longest:.0f} | {recall(results, vectors, stored):.3f} |")
+
+
+def measure_expiry(predis: Predis, vectors: Vectors, stored: range) -> None:
+    """Lets half of the documents expire in the same millisecond."""
+    print("\n| Searches | seconds | median, ms | p99 | longest | recall |\n|---|---:|---:|---:|---:|---:|")
+    report_searches("before the expiry", predis, vectors, stored)
+    half = len(stored) // 2
+    moment = time.time() + 3
+    for start in stored[:half:BATCH]:
+        predis.call(*(("PEXPIREAT", at, int(1000 * moment)) for at in range(start, start + BATCH)))
+    time.sleep(moment - time.time() + 0.002)
+    report_searches("during the repair", predis, vectors, stored[half:])
+    report_searches("after it", predis, vectors, stored[half:])
+
+
+def compare_scans(predis: Predis, vectors: Vectors, stored: range) -> None:
     """Prints the time of an exact search, which for Predis includes the round trip."""
-    predis.call(("FT.DROPINDEX", "i"))
+    predis.call(("FT.DROPINDEX", "i"), *(("HSET", at, "v", vectors[at].tobytes()) for at in stored[: len(stored) // 2]))
     predis.create("FLAT")
     exact = faiss.IndexFlatIP(vectors.shape[1])
-    exact.add(vectors[REPLACED:-QUERIES])
+    exact.add(vectors[stored.start : stored.stop])
     queries = vectors[-FLAT_QUERIES:]
     ours = theirs = float("inf")
     for _ in range(ROUNDS):
@@ -168,13 +212,15 @@ def compare_scans(predis: Predis, vectors: Vectors) -> None:
 def write_all(target: Target, vectors: Vectors, added: range) -> None:
     """Adds documents. Beyond the first `DOCUMENTS`, each replaces the oldest one."""
     began = time.perf_counter()
+    began_cpu = target.cpu_seconds()
     step = 5000
     for start in added[::step]:
         removed = range(max(start - DOCUMENTS, 0), start + step - DOCUMENTS)
         target.write(vectors, range(start, start + step), removed)
     memory = target.server.client.info("memory")
     sizes = f"used_memory {memory['used_memory'] >> 20} MiB, resident {memory['used_memory_rss'] >> 20} MiB"
-    print(f"{target.name}: {len(added)} vectors in {time.perf_counter() - began:.0f} s; {sizes}", file=sys.stderr)
+    times = f"{time.perf_counter() - began:.0f} s, with {target.cpu_seconds() - began_cpu:.0f} s of CPU"
+    print(f"{target.name}: {len(added)} vectors in {times}; {sizes}", file=sys.stderr)
 
 
 def main() -> None:
@@ -195,7 +241,9 @@ def main() -> None:
             for target in targets:
                 write_all(target, vectors, added)
             compare_graphs(phase, targets, vectors, range(added.stop - DOCUMENTS, added.stop))
-        compare_scans(predis, vectors)
+        stored = range(REPLACED, DOCUMENTS + REPLACED)
+        measure_expiry(predis, vectors, stored)
+        compare_scans(predis, vectors, stored)
 
 
 if __name__ == "__main__":

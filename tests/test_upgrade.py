@@ -146,3 +146,32 @@ def test_indexes_are_held_back_until_all_nodes_are_upgraded(lab, predis, old_pre
     old.start()
     wait_until(lambda: catalog.create(new.client), "the cluster is upgraded")
     assert catalog.numbers(old.client) == list(range(100))
+
+
+@from_releases("0.2.1")
+def test_searches_span_both_releases_and_new_features_wait_for_the_upgrade(lab, predis, old_predis):
+    old = lab.node("server", binary=old_predis).start()
+    new = lab.node("server", join=old).start()
+    Cluster([old, new]).settle()
+    catalog.create(old.client)
+    catalog.add(old.client, range(100))
+    for number in range(255):
+        new.client.execute_command(f"FT.CREATE {number} PREFIX 1 {number}: SCHEMA n TAG")
+    scored = ["tea", "WITHSCORES", "NOCONTENT"]
+    for node in (old, new):
+        assert catalog.numbers(node.client) == list(range(100))
+        assert catalog.search(node.client, *scored) == catalog.search(old.client, *scored)
+        assert catalog.nearest(node.client, 7) == [7]
+        assert catalog.info(node.client)["num_docs"] == 100
+    held_back = ["FT.ALIASADD shop products", "FT.ALTER products SCHEMA ADD at GEO", "FT.AGGREGATE products *"]
+    for command in held_back:
+        with pytest.raises(redis.ResponseError, match="until all nodes are upgraded"):
+            new.client.execute_command(command)
+    with pytest.raises(redis.ResponseError, match="256"):
+        new.client.execute_command("FT.CREATE more SCHEMA n TAG")
+
+    old.stop()
+    old.binary = predis
+    old.start()
+    for command in [*held_back, "FT.CREATE more SCHEMA n TAG"]:
+        wait_until(lambda command=command: new.client.execute_command(command), "the cluster is upgraded")

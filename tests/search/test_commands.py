@@ -77,7 +77,7 @@ def test_resp2_has_the_flat_reply_of_redis(node):
     client.execute_command("FT.CREATE products ON JSON SCHEMA $.n AS n NUMERIC SORTABLE")
     client.json().set("a", "$", {"n": 1})
     assert search(client, "*", "WITHSCORES") == [1, "a", "1", ["$", '{"n":1}']]
-    assert [["identifier", "$.n", "attribute", "n", "type", "NUMERIC", "SORTABLE"]] in info(client)
+    assert [["identifier", "$.n", "attribute", "n", "type", "NUMERIC", "SORTABLE", "UNF"]] in info(client)
 
 
 def test_a_flush_in_a_transaction_empties_the_index(node):

@@ -5,7 +5,7 @@ import redis
 
 from harness import wait_until
 
-from .catalog import add, create, info, numbers, stored
+from .catalog import add, create, info, numbers, product, stored
 
 MIB = 1 << 20
 
@@ -67,3 +67,21 @@ def test_an_index_that_does_not_fit_waits_for_memory(standalone):
     assert info(client)["indexing"] == 1
     client.config_set("maxmemory", 10 * limit)
     assert len(wait_until(lambda: numbers(client), "the build has continued")) == 5000
+
+
+@pytest.mark.parametrize("mode", ["standalone", "cluster"])
+def test_all_documents_that_a_full_server_has_accepted_are_searchable(lab, mode):
+    node = lab.standalone("--maxmemory", "16mb") if mode == "standalone" else lab.cluster("--memory", "8mb")[0]
+    if mode == "cluster":
+        node.ctl("tenants", "update", "default", "--policy", "noeviction")
+    create(node.client)
+    pipeline = node.client.pipeline(transaction=False)
+    for number in range(40_000):
+        pipeline.hset(f"product:{number}", mapping=product(number) | {"title": " ".join(f"w{number}x{at}" for at in range(20))})
+    accepted = [number for number, reply in enumerate(pipeline.execute(raise_on_error=False)) if not isinstance(reply, Exception)]
+    assert 1000 < len(accepted) < 40_000
+    assert numbers(node.client) == accepted
+    if mode == "standalone":
+        assert used_bytes(node.client) < 1.25 * 16 * MIB
+        node.stop()
+        assert numbers(node.start().client) == accepted

@@ -1,4 +1,4 @@
-"""Compares FT.SEARCH with the replies of Redis Stack that valkey-search has recorded."""
+"""Compares FT.SEARCH and FT.AGGREGATE with the replies of Redis Stack that valkey-search has recorded."""
 
 import gzip
 import itertools
@@ -21,11 +21,16 @@ class DataUnpickler(pickle.Unpickler):
         raise pickle.UnpicklingError(f"{module}.{name} is not plain data")
 
 
+def may_divide_by_zero(command):
+    """Redis Stack gives NaN then. Redis 8 and Predis give an infinity."""
+    return "apply" in command and command[command.index("apply") + 1].endswith(("/(0)", "/@n2"))
+
+
 def recorded_searches(folder):
     for name in ("aggregate", "text-search"):
         with gzip.open(folder / f"{name}-answers.pickle.gz") as file:
             answers = DataUnpickler(file).load()["answers"]
-        yield from (answer for answer in answers if answer["cmd"][0].lower() == "ft.search" and "result" in answer)
+        yield from (answer for answer in answers if "result" in answer and not may_divide_by_zero(answer["cmd"]))
 
 
 def normalized_field(name, value):
@@ -34,8 +39,26 @@ def normalized_field(name, value):
     return round(float(value), 5) if name.endswith(b"_score") else value
 
 
+def normalized_value(value):
+    """Numbers are compared to six digits, and lists as sets."""
+    if isinstance(value, list):
+        return str(sorted(map(normalized_value, value)))
+    try:
+        return f"{float(value) + 0:.6g}"
+    except (TypeError, ValueError):
+        return str(value)
+
+
+def normalized_rows(command, reply):
+    """The total of an aggregation is left out, because Redis does not define it."""
+    rows = [sorted(zip(row[::2], map(normalized_value, row[1::2]), strict=True)) for row in reply[1:]]
+    return rows if "sortby" in command else sorted(rows)
+
+
 def normalized(command, reply):
     """Without SORTBY, Redis Stack orders results by another scorer and then by age, so only their set is compared."""
+    if command[0].lower() == "ft.aggregate":
+        return normalized_rows(command, reply)
     width = 3 if "WITHSORTKEYS" in command else 2
     rows = []
     for start in range(1, len(reply), width):

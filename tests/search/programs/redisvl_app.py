@@ -1,4 +1,4 @@
-"""RedisVL's semantic cache and message histories."""
+"""RedisVL's semantic cache, message histories and router."""
 
 import asyncio
 import os
@@ -6,6 +6,7 @@ import os
 from minilm import PARAPHRASE, QUESTION, UNRELATED, embed
 from redisvl.extensions.cache.llm import SemanticCache
 from redisvl.extensions.message_history import MessageHistory, SemanticMessageHistory
+from redisvl.extensions.router import Route, SemanticRouter
 from redisvl.query.filter import Num, Tag
 from redisvl.utils.vectorize import CustomVectorizer
 
@@ -42,3 +43,8 @@ for history in (MessageHistory("plain", redis_url=URL), semantic):
 assert semantic.get_relevant(PARAPHRASE, as_text=True)[0] == QUESTION
 semantic.clear()
 assert not semantic.messages
+
+routes = [Route(name="geography", references=[QUESTION, "Where is Peru?"]), Route(name="baking", references=[UNRELATED])]
+router = SemanticRouter("topics", routes, vectorizer=VECTORIZER, redis_url=URL)
+assert router(PARAPHRASE).name == "geography"
+router.delete()

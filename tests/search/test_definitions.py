@@ -1,0 +1,102 @@
+"""Aliases, many indexes, and the ways in which definitions travel with the keys."""
+
+import shutil
+
+import pytest
+import redis
+
+from harness import wait_until
+from harness.peers import Peer
+
+from .catalog import add, create, info, numbers
+
+
+def found(client, index):
+    return [result["id"] for result in client.execute_command("FT.SEARCH", index, "*", "NOCONTENT")["results"]]
+
+
+@pytest.mark.quick
+def test_an_alias_switches_between_indexes(node):
+    client = node.client
+    for name in "ab":
+        client.execute_command(f"FT.CREATE {name} PREFIX 1 {name} SCHEMA n NUMERIC")
+        client.hset(name, "n", 1)
+    client.execute_command("FT.ALIASADD live a")
+    assert found(client, "live") == ["a"]
+    for command, error in [
+        ("FT.ALIASADD live b", "Alias already exists"),
+        ("FT.ALIASADD a b", "conflicts with an existing index"),
+        ("FT.ALIASADD other nothing", "Unknown index name"),
+        ("FT.ALIASDEL a", "Alias does not exist"),
+    ]:
+        with pytest.raises(redis.ResponseError, match=error):
+            client.execute_command(command)
+    client.execute_command("FT.ALIASUPDATE live b")
+    assert found(client, "live") == ["b"]
+    assert client.execute_command("FT.INFO live")["index_name"] == "b"
+    assert set(client.execute_command("FT._LIST")) == {"a", "b"}
+    client.execute_command("FT.DROPINDEX b")
+    with pytest.raises(redis.ResponseError, match="No such index"):
+        found(client, "live")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_tenant_has_ten_thousand_indexes(node):
+    pipeline = node.client.pipeline(transaction=False)
+    for number in range(10_000):
+        pipeline.execute_command(f"FT.CREATE user{number} PREFIX 1 {number}: SCHEMA title TEXT n NUMERIC")
+        pipeline.hset(f"{number}:note", "n", number)
+        if number % 100 == 99:
+            pipeline.execute()
+    for number in range(0, 10_000, 99):
+        assert found(node.client, f"user{number}") == [f"{number}:note"]
+    node.client.flushall()
+    assert not node.client.execute_command("FT._LIST")
+
+
+@pytest.fixture
+def dump(lab):
+    """Returns a dump.rdb with products, their index and its alias."""
+    source = lab.standalone()
+    create(source.client)
+    source.client.execute_command("FT.ALIASADD shop products")
+    add(source.client, range(3))
+    source.client.save()
+    return source.directory / "dump.rdb"
+
+
+def assert_complete(client):
+    assert numbers(client) == [0, 1, 2]
+    assert len(found(client, "shop")) == 3
+
+
+def test_a_copied_dump_has_the_definitions(lab, dump):
+    node = lab.node("standalone")
+    node.directory.mkdir(parents=True, exist_ok=True)
+    shutil.copy(dump, node.directory)
+    assert_complete(node.start().client)
+
+
+def test_an_import_has_the_definitions(cluster, dump):
+    cluster[0].ctl("import", dump)
+    assert_complete(cluster[1].client)
+
+
+def test_a_redis_without_the_module_loads_the_keys(lab, dump):
+    assert Peer(lab, "--dir", dump.parent).client.dbsize() == 3
+
+
+def test_the_old_fields_stay_searchable_while_a_new_one_is_indexed(standalone):
+    client = standalone.client
+    create(client)
+    client.eval("for n = 1, 100000 do redis.call('HSET', 'product:' .. n, 'n', n, 'colour', 'c' .. n) end", 0)
+    wait_until(lambda: info(client)["indexing"] == 0, "the index is complete")
+    pipeline = client.pipeline(transaction=False)
+    pipeline.execute_command("FT.ALTER products SCHEMA ADD colour TAG")
+    for query in ("@n:[7]", "@colour:{c7}"):
+        pipeline.execute_command("FT.SEARCH", "products", query, "NOCONTENT", "TIMEOUT", 1, "DIALECT", 2)
+    _, old, new = pipeline.execute(raise_on_error=False)
+    assert old["total_results"] == 1
+    assert "while the index is being built" in str(new)
+    assert numbers(client, "@colour:{c7}") == [7]
