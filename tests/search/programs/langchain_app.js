@@ -18,7 +18,8 @@ async function main() {
   assert.deepEqual(contents(await store.similaritySearch("red shoe", 3)), ["red shoes", "green tea", "a map"]);
   const [[found, distance]] = await store.similaritySearchWithScore("a map", 1);
   assert.deepEqual([found.metadata, distance], [{ topic: "travel" }, 0]);
-  assert.deepEqual(contents(await store.similaritySearch("red shoe", 3, ["food"])), ["green tea"]);
+  // The library escapes the quotes and colons of the metadata, so a name and its value are one word.
+  assert.deepEqual(contents(await store.similaritySearch("red shoe", 3, ['"topic":"food"'])), ["green tea"]);
   await store.delete({ deleteAll: true });
   assert.equal(await redisClient.dbSize(), 0);
   await redisClient.quit();
