@@ -104,3 +104,14 @@ def test_an_aggregation_fails_beyond_its_memory_limit(lab):
         aggregate(client, "LOAD 1 body")
     reply = aggregate(client, "LOAD 1 body APPLY strlen(@body) AS size GROUPBY 0 REDUCE SUM 1 @size AS total")
     assert rows(reply) == [{"total": "20000000"}]
+
+
+def test_dialect_3_returns_all_matches_of_a_path_and_computes_with_the_first(node):
+    client = node.client
+    client.execute_command("FT.CREATE products ON JSON SCHEMA $.n[*] AS n NUMERIC")
+    for key, values in {"a": [10, 1], "b": [9, 20], "c": [9, 20]}.items():
+        client.json().set(key, "$", {"n": values})
+    assert rows(aggregate(client, "APPLY @n+1 AS m SORTBY 2 @n DESC MAX 1 DIALECT 3")) == [{"n": "[10,1]", "m": "11"}]
+    groups = rows(aggregate(client, "GROUPBY 1 @n REDUCE SUM 1 @n AS sum SORTBY 1 @n DIALECT 3"))
+    assert groups == [{"n": "[9,20]", "sum": "18"}, {"n": "[10,1]", "sum": "10"}]
+    assert rows(aggregate(client, "SORTBY 2 @n DESC MAX 1 DIALECT 2")) == [{"n": "10"}]

@@ -7,6 +7,7 @@ import redis
 
 from harness import wait_until
 from harness.peers import Peer
+from moving.importing import LiveImport
 
 from .catalog import add, create, info, numbers
 
@@ -81,6 +82,34 @@ def test_a_copied_dump_has_the_definitions(lab, dump):
 def test_an_import_has_the_definitions(cluster, dump):
     cluster[0].ctl("import", dump)
     assert_complete(cluster[1].client)
+
+
+def test_a_live_import_follows_the_definitions(lab, standalone, cluster):
+    source = standalone.client
+    for command in ["CREATE kept SCHEMA n NUMERIC", "CREATE gone SCHEMA n NUMERIC", "ALIASADD stays kept", "ALIASADD moves gone"]:
+        source.execute_command(f"FT.{command}")
+    importer = LiveImport(lab, cluster[0], f"redis://127.0.0.1:{standalone.port}").wait_copied()
+    replica = Peer(lab, "--replicaof", "127.0.0.1", standalone.port, "--propagation-error-behavior", "panic")
+    wait_until(lambda: replica.client.info("replication")["master_link_status"] == "up", "a Redis without the module follows too")
+    for command in ["CREATE new SCHEMA t TEXT", "ALTER kept SCHEMA ADD g TAG", "ALIASUPDATE moves new", "DROPINDEX gone"]:
+        source.execute_command(f"FT.{command}")
+    source.hset("a", "g", "red")
+    assert "not imported" not in importer.finish()
+    target = cluster[1].client
+    assert set(target.execute_command("FT._LIST")) == {"kept", "new"}
+    assert target.execute_command("FT.INFO moves")["index_name"] == "new"
+    assert target.execute_command("FT.SEARCH stays @g:{red}")["total_results"] == 1
+    wait_until(lambda: replica.client.exists("a"), "the Redis has skipped the changes")
+
+
+def test_clients_cannot_change_the_indexes_of_a_follower(lab, standalone):
+    client = standalone.client
+    create(client)
+    client.execute_command("FT.ALIASADD shop products")
+    client.replicaof("127.0.0.1", Peer(lab, "--requirepass", "unknown").port)
+    for command in ["CREATE new SCHEMA t TEXT", "ALTER products SCHEMA ADD g TAG", "ALIASDEL shop", "DROPINDEX products"]:
+        with pytest.raises(redis.ReadOnlyError):
+            client.execute_command(f"FT.{command}")
 
 
 def test_a_redis_without_the_module_loads_the_keys(lab, dump):

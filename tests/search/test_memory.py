@@ -65,8 +65,24 @@ def test_an_index_that_does_not_fit_waits_for_memory(standalone):
         numbers(client)
     assert used_bytes(client) < 1.25 * limit
     assert info(client)["indexing"] == 1
+    assert info(client)["Index Errors"]["background indexing status"] == "OOM failure"
     client.config_set("maxmemory", 10 * limit)
     assert len(wait_until(lambda: numbers(client), "the build has continued")) == 5000
+
+
+def test_an_index_that_has_never_fitted_also_waits_after_a_restart(lab):
+    node = lab.standalone("--maxmemory", "8mb")
+    pipeline = node.client.pipeline(transaction=False)
+    for number in range(5000):
+        pipeline.hset(f"product:{number}", "title", " ".join(f"w{number}x{at}" for at in range(60)))
+    pipeline.execute()
+    create(node.client)
+    for _ in range(2):
+        with pytest.raises(redis.exceptions.OutOfMemoryError, match="index does not fit"):
+            numbers(node.client)
+        assert used_bytes(node.client) < 1.75 * 8 * MIB
+        node.stop()
+        node.start()
 
 
 @pytest.mark.parametrize("mode", ["standalone", "cluster"])

@@ -10,7 +10,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use predis_client::{AddressMap, CallError, Client, Config, Reply, WriteEpochs};
-use predis_rdb::{IndexChange, Object, Piece, PieceSize};
+use predis_rdb::{IndexChange, Object, Piece, PieceSize, quote_command};
 use predis_types::{Database, Epoch, PartitionId, key_slot};
 use std::{
     cell::{Cell, Ref, RefCell},
@@ -372,11 +372,12 @@ impl Sink {
             Ok(Reply::Error(line)) => line,
             result => return result.map(drop).context("cannot change a search index of the cluster"),
         };
-        let [command, name] = [&args[0], &args[1]].map(|arg| arg.escape_ascii());
-        self.note(format!(
-            "{command} of the search index \"{name}\" was not imported: {}",
-            line.trim_start_matches("ERR ")
-        ));
+        // What is to be dropped may have been left behind, or have gone with a flush.
+        if !matches!(change, IndexChange::DropIndex(_) | IndexChange::DropAlias(_)) {
+            let command: Vec<_> = args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
+            let reason = line.trim_start_matches("ERR ");
+            self.note(format!("a search index was not imported: {reason}: {}", quote_command(&command)));
+        }
         Ok(())
     }
 

@@ -45,7 +45,7 @@ pub use executor::{
     publishes, time_reply,
 };
 pub use export::{Export, ExportReader, Exports};
-pub use indexes::{Indexes, LocalIndex};
+pub use indexes::{Indexes, LocalIndex, Overdraft};
 pub use lease::Lease;
 pub use memory::{
     ActiveModels, Budget, ExpiryOutcome, ForwardedCommands, Memory, ModelExperiment, Models, MoveEviction,

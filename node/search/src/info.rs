@@ -41,6 +41,8 @@ pub struct Summary {
     pub documents: u64,
     /// About how many keys have yet to be examined before a search can run.
     pub backlog: u64,
+    /// The number of nodes on which the build waits for free memory.
+    pub paused_nodes: u64,
     /// The number of vectors that have yet to be linked into their graph.
     pub unlinked_vectors: u64,
     /// The number of removed vectors around which the graph has yet to be repaired.
@@ -64,7 +66,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    fn counts(&mut self) -> [&mut u64; 10] {
+    fn counts(&mut self) -> [&mut u64; 11] {
         [
             &mut self.documents,
             &mut self.backlog,
@@ -76,6 +78,7 @@ impl Summary {
             &mut self.changes,
             &mut self.terms,
             &mut self.postings,
+            &mut self.paused_nodes,
         ]
     }
 
@@ -144,7 +147,10 @@ impl Summary {
             ("indexing failures", count(self.failures)),
             ("last indexing error", if_failed(self.failure)),
             ("last indexing error key", if_failed(self.failed_key)),
-            ("background indexing status", Reply::text("OK")),
+            (
+                "background indexing status",
+                Reply::text(if self.paused_nodes > 0 { "OOM failure" } else { "OK" }),
+            ),
         ]);
         let facts = [
             ("index_name", Reply::Bulk(name)),

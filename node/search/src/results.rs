@@ -52,7 +52,7 @@ impl Hit {
         free_bytes: &mut usize,
     ) -> Result<(), Error> {
         let mut add = |name: &Bytes, value: Reply| {
-            let value_bytes = if let Reply::Bulk(bytes) = &value { bytes.len() } else { 0 };
+            let value_bytes = text_bytes(&value);
             *free_bytes =
                 free_bytes.checked_sub(FIELD_BYTES + name.len() + value_bytes).ok_or(Error::TooLarge)?;
             self.fields.push((Reply::Bulk(name.clone()), value));
@@ -134,6 +134,15 @@ impl Hit {
     }
 }
 
+/// Returns the size of the strings in a field's value.
+fn text_bytes(value: &Reply) -> usize {
+    match value {
+        Reply::Bulk(bytes) => bytes.len(),
+        Reply::Map(pairs) => pairs.iter().map(|(array, first)| text_bytes(array) + text_bytes(first)).sum(),
+        _ => 0,
+    }
+}
+
 /// Formats a number as Redis's search module does: an integer in full, and any other with twelve digits.
 pub(crate) fn number_text(number: f64) -> String {
     if number as i64 as f64 == number {
@@ -142,23 +151,25 @@ pub(crate) fn number_text(number: f64) -> String {
     double_text(format!("{number:.11e}").parse().unwrap_or(number))
 }
 
-/// Returns the first match of a path, or from dialect 3 on an array of all matches.
+/// Returns the first match of a path, or from dialect 3 on an array of all matches. An aggregation then needs both.
 fn json_reply(matches: &[Value<'_>], search: &Search) -> Result<Option<Reply>, Error> {
     let Some(first) = matches.first() else { return Ok(None) };
-    Ok(Some(match first.kind() {
+    let first = || match first.kind() {
         Type::Number if search.is_aggregated => number(first.text).map_or(Reply::Null, Reply::Double),
-        _ if search.dialect >= 3 && !search.is_aggregated => {
-            if matches.iter().map(|value| value.text.len()).sum::<usize>() > predis_json::MAX_BYTES {
-                return Err(Error::TooLarge);
-            }
-            Reply::bulk(predis_json::array_of(matches.iter().map(|value| value.text)))
-        }
         Type::Null => Reply::Null,
         Type::Boolean => Reply::text(if first.text == b"true" { "1" } else { "0" }),
         // Redis returns a whole number without a fraction.
         Type::Number => Reply::bulk(first.text.strip_suffix(b".0").unwrap_or(first.text).to_vec()),
         _ => Reply::bulk(first.string().unwrap_or(first.text.into()).into_owned()),
-    }))
+    };
+    if search.dialect < 3 {
+        return Ok(Some(first()));
+    }
+    if matches.iter().map(|value| value.text.len()).sum::<usize>() > predis_json::MAX_BYTES {
+        return Err(Error::TooLarge);
+    }
+    let array = Reply::bulk(predis_json::array_of(matches.iter().map(|value| value.text)));
+    Ok(Some(if search.is_aggregated { Reply::Map(vec![(array, first())]) } else { array }))
 }
 
 /// Returns the reply of FT.SEARCH or FT.AGGREGATE in RESP3, given the named parts of each result.

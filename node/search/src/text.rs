@@ -90,16 +90,28 @@ pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
+/// Replaces backslashes, and the punctuation and spaces beyond ASCII that keyboards produce, with spaces.
+pub(crate) fn blank_out_punctuation(text: &[u8]) -> Vec<u8> {
+    fn is_punctuation(character: char) -> bool {
+        // The joiners at U+200C and U+200D are parts of words.
+        character.is_whitespace()
+            || matches!(character, '\\' | '¡' | '¿' | '«' | '»' | '´' | '،' | '؛' | '؟' | '।')
+            || matches!(character, '\u{2010}'..='\u{205e}' | '\u{3001}'..='\u{3003}' | '\u{3008}'..='\u{3011}')
+            || matches!(character, '\u{ff01}'..='\u{ff0f}' | '\u{ff1a}'..='\u{ff20}')
+    }
+    map_text(text, |text| text.replace(is_punctuation, " "))
+}
+
 pub(crate) fn lowercase(mut text: Vec<u8>) -> Vec<u8> {
     if text.is_ascii() {
         text.make_ascii_lowercase();
         return text;
     }
-    map_case(&text, str::to_lowercase)
+    map_text(&text, str::to_lowercase)
 }
 
-/// Changes the case of the parts of a text that are valid UTF-8.
-pub(crate) fn map_case(text: &[u8], change: fn(&str) -> String) -> Vec<u8> {
+/// Changes the parts of a text that are valid UTF-8.
+pub(crate) fn map_text(text: &[u8], change: fn(&str) -> String) -> Vec<u8> {
     let mut changed = Vec::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
         changed.extend_from_slice(change(chunk.valid()).as_bytes());

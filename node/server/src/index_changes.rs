@@ -49,6 +49,7 @@ impl Server {
         let leave_out = |reason: &str| {
             tracing::warn!(
                 index = name,
+                definition = %predis_rdb::quote_command(definition.unwrap_or_default()),
                 "a search index is not loaded: {}",
                 reason.trim_start_matches("ERR ")
             );

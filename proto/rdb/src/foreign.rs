@@ -33,15 +33,18 @@ pub(crate) enum Token {
 /// Reads what a module keeps beside keys.
 pub(crate) fn module<R: Read>(input: &mut Input<R>) -> Result<Record, Error> {
     let id = ModuleId(input.number()?);
-    if id.name() == search_module::VALKEY_TYPE_NAME {
-        let what = "the indexes of Valkey's search module: FT._LIST on the source names them";
-        return tagged(input).map(|()| Record::Indexes(vec![IndexChange::Omit(what.to_owned())]));
-    }
-    if id.name() != search_module::TYPE_NAME {
-        return tagged(input).map(|()| Record::ModuleData(id.name()));
-    }
-    let tokens: Vec<Token> = std::iter::from_fn(|| token(input).transpose()).collect::<Result<_, _>>()?;
-    Ok(Record::Indexes(search_module::definitions(id.version(), &tokens)))
+    let mut tokens = || std::iter::from_fn(|| token(input).transpose()).collect::<Result<Vec<Token>, _>>();
+    Ok(Record::Indexes(match &*id.name() {
+        search_module::TYPE_NAME => search_module::definitions(id.version(), &tokens()?),
+        search_module::DICTIONARIES_TYPE_NAME => search_module::dictionaries(&tokens()?),
+        search_module::VALKEY_TYPE_NAME => {
+            tagged(input)?;
+            vec![IndexChange::Omit(
+                "the indexes of Valkey's search module: FT._LIST on the source names them".to_owned(),
+            )]
+        }
+        _ => return tagged(input).map(|()| Record::ModuleData(id.name())),
+    }))
 }
 
 /// Reads the next value in a module's data, or its end.

@@ -1,15 +1,19 @@
 //! The definitions of search indexes in an RDB file or a replication stream. Their syntax is not checked here.
 //!
-//! Predis writes each into an auxiliary field, which a Redis skips whether or not it has the search module.
+//! Predis writes each into an auxiliary field, which a Redis skips whether or not it has the search module. In a stream, it
+//! sends each change as the argument of a PING, for the same reason. Redis replicates no client's PING, so none can forge one.
 
 use crate::Encoder;
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Limits, RequestDecoder, encode_command};
 use predis_types::index_alias;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The auxiliary field. Its value is the index's name and its definition, encoded like a command.
 pub(crate) const INDEX_FIELD: &str = "predis-index";
+
+/// The definitions of indexes and aliases, as the cluster metadata has them.
+type Definitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// One change of the definitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +35,15 @@ pub enum IndexChange {
 impl IndexChange {
     /// Interprets a command that has succeeded on a Redis. Returns `None` unless it belongs to the search module and writes no key.
     pub fn of_command(args: &[Bytes]) -> Option<IndexChange> {
+        match args {
+            [name, wrapped] if name.eq_ignore_ascii_case(b"PING") => {
+                IndexChange::of_search_command(&decode(wrapped))
+            }
+            _ => IndexChange::of_search_command(args),
+        }
+    }
+
+    fn of_search_command(args: &[Bytes]) -> Option<IndexChange> {
         let (command, rest) = args
             .split_first()
             .filter(|(name, _)| name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case(b"FT.")))?;
@@ -80,19 +93,57 @@ impl IndexChange {
         })
     }
 
+    /// Returns the PING that carries the change in a replication stream.
+    pub fn to_ping(&self) -> Option<[Bytes; 2]> {
+        let mut wrapped = BytesMut::new();
+        encode_command(&self.to_command()?, &mut wrapped);
+        Some([Bytes::from_static(b"PING"), wrapped.freeze()])
+    }
+
+    /// Returns the changes that turn one set of definitions into another. An index that differs is dropped and created again.
+    pub fn between(before: &Definitions, after: &Definitions) -> Vec<IndexChange> {
+        let differs = |name: &str| before.get(name) != after.get(name);
+        // Indexes come first. An alias is dropped together with its index, so it counts as changed with it.
+        let changed = |all: &Definitions| {
+            let mut changed: Vec<(String, Vec<String>)> = all
+                .iter()
+                .filter(|(name, definition)| {
+                    differs(name) || index_alias::target(definition).is_some_and(differs)
+                })
+                .map(|(name, definition)| (name.to_string(), definition.to_vec()))
+                .collect();
+            changed.sort_by_key(|(_, definition)| index_alias::target(definition).is_some());
+            changed
+        };
+        let dropped = changed(before).into_iter().rev().map(|(name, definition)| {
+            match index_alias::target(&definition) {
+                Some(_) => IndexChange::DropAlias(name),
+                None => IndexChange::DropIndex(name),
+            }
+        });
+        dropped
+            .chain(changed(after).into_iter().map(|(name, definition)| IndexChange::Define(name, definition)))
+            .collect()
+    }
+
     /// Reads the value of [`INDEX_FIELD`].
     pub(crate) fn of_field(value: &[u8]) -> IndexChange {
-        let args = RequestDecoder::new(Limits::default())
-            .decode(&mut BytesMut::from(value))
-            .ok()
-            .flatten()
-            .unwrap_or_default();
+        let args = decode(value);
         let mut texts = args.iter().map(|arg| String::from_utf8_lossy(arg).into_owned());
         match texts.next() {
             Some(name) => IndexChange::Define(name, texts.collect()),
             None => IndexChange::Omit("a search index whose definition cannot be read".to_owned()),
         }
     }
+}
+
+/// Returns the arguments of an encoded command, or none if it is invalid.
+fn decode(encoded: &[u8]) -> Vec<Bytes> {
+    RequestDecoder::new(Limits::default())
+        .decode(&mut BytesMut::from(encoded))
+        .ok()
+        .flatten()
+        .unwrap_or_default()
 }
 
 /// The definitions of indexes and aliases, by name.
@@ -151,4 +202,14 @@ impl Encoder {
             self.aux(INDEX_FIELD, value);
         }
     }
+}
+
+/// Formats a command for a message, as one would type it into `redis-cli`.
+pub fn quote_command(words: &[impl AsRef<str>]) -> String {
+    let quote = |word: &str| {
+        let is_plain =
+            !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"'\\".contains(&byte));
+        if is_plain { word.to_owned() } else { format!("\"{}\"", word.as_bytes().escape_ascii()) }
+    };
+    words.iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(" ")
 }

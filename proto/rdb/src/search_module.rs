@@ -10,17 +10,22 @@ use predis_types::index_alias;
 /// The module type that has the definitions.
 pub(crate) const TYPE_NAME: &str = "ft_index0";
 
-/// That of Valkey's module, whose definitions are not read.
+/// The module type that has the dictionaries of FT.DICTADD.
+pub(crate) const DICTIONARIES_TYPE_NAME: &str = "scdtype00";
+
+/// The module type of Valkey's module, whose definitions are not read.
 pub(crate) const VALKEY_TYPE_NAME: &str = "Vk-Search";
 
 /// The known versions, which are those of the module's releases 2.0 to 8.
 const VERSIONS: std::ops::RangeInclusive<u64> = 17..=27;
 
-/// The first versions with paths, the size of a vector, several vectors, tiered graphs, INDEXALL, SVS, and reranking.
+/// The first versions with paths, the size of a vector, several vectors, tiered graphs, coordinate systems, INDEXALL, SVS,
+/// and reranking.
 const PATH_VERSION: u64 = 18;
 const BLOB_SIZE_VERSION: u64 = 20;
 const MULTI_VERSION: u64 = 21;
 const TIERED_VERSION: u64 = 22;
+const COORDINATES_VERSION: u64 = 23;
 const INDEX_ALL_VERSION: u64 = 24;
 const SVS_VERSION: u64 = 25;
 const RERANK_VERSION: u64 = 27;
@@ -69,6 +74,16 @@ pub(crate) fn definitions(version: u64, tokens: &[Token]) -> Vec<IndexChange> {
         }
     }
     reader.changes
+}
+
+/// Returns what is left behind of the data of [`DICTIONARIES_TYPE_NAME`]. Old releases write it even if there are no dictionaries.
+pub(crate) fn dictionaries(tokens: &[Token]) -> Vec<IndexChange> {
+    match tokens {
+        [_, Token::Number(1..), ..] => {
+            vec![IndexChange::Omit("the search module's dictionaries for spell checking".to_owned())]
+        }
+        _ => Vec::new(),
+    }
 }
 
 struct Reader<'a> {
@@ -172,7 +187,7 @@ impl Reader<'_> {
                 words.extend(separator.into_iter().flat_map(|separator| ["SEPARATOR".to_owned(), separator]));
             }
             "VECTOR" => words.extend(self.vector()?),
-            "GEOSHAPE" => self.skip_if(true)?,
+            "GEOSHAPE" => self.skip_if(self.version >= COORDINATES_VERSION)?,
             _ => {}
         }
         let applies = |option: &str| kind != "VECTOR" || option == "INDEXMISSING";

@@ -83,10 +83,11 @@ fn apply_since(node: &NodeState, published: &Published, previous: Option<&Publis
         };
         node.engine.memory.set_objective(tenant.id, objective);
     }
-    // A definition that comes with a start or with an RDB file is not new, and is built whatever memory it takes.
+    // A definition that comes with a start or with an RDB file is not new.
     let is_new = previous.is_some()
         && !node.standalone.as_ref().is_some_and(|standalone| standalone.saving.is_importing());
-    for index in node.engine.indexes.configure(published.state.indexes(), is_new) {
+    let overdraft = predis_engine::Overdraft::new(is_new, node.standalone.is_none());
+    for index in node.engine.indexes.configure(published.state.indexes(), overdraft) {
         tracing::warn!(%index, "this release cannot read the definition of a search index");
     }
     node.channels.apply_notification_settings(&published.state);

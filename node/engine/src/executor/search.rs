@@ -99,15 +99,14 @@ impl Executor {
     /// # Errors
     /// This node does not serve one of the partitions.
     pub async fn summarize_index(&self, request: IndexRequest<'_>) -> Result<Summary, SearchError> {
-        let (partitions, backlog) = match self.catch_up(request, usize::MAX).await {
-            Ok(feeds) => (feeds.into_keys().collect(), 0),
+        let (partitions, unfinished) = match self.catch_up(request, usize::MAX).await {
+            Ok(feeds) => (feeds.into_keys().collect(), Vec::new()),
             Err(error @ SearchError::Rejected(_)) => return Err(error),
-            Err(_) => {
-                (request.partitions.to_vec(), self.survey(request).await?.iter().map(Progress::backlog).sum())
-            }
+            Err(_) => (request.partitions.to_vec(), self.survey(request).await?),
         };
         let mut summary = request.index.contents().await.summary(&partitions);
-        summary.backlog = backlog;
+        summary.backlog = unfinished.iter().map(Progress::backlog).sum();
+        summary.paused_nodes = unfinished.iter().any(Progress::is_paused).into();
         Ok(summary)
     }
 

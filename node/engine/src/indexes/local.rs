@@ -23,8 +23,22 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 const MAX_INLINE_DOCUMENTS: usize = 4;
 const MAX_INLINE_BYTES: usize = 16 << 10;
 
-/// The first build of an index waits while nothing can be evicted, and the budget is exceeded by itself divided by this number.
-const OVERDRAFT_DIVISOR: u64 = 8;
+/// By how many eighths of its budget a tenant that cannot evict may exceed it before the build of an index waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Overdraft {
+    first_build: u64,
+    /// After a start or a failover. It suffices for all documents that were accepted, but not for an index that has never fitted.
+    rebuild: u64,
+}
+
+impl Overdraft {
+    /// `is_new` says whether a client has just asked for the definition. A node of a sharded cluster needs more for a rebuild,
+    /// because it may have taken over as many partitions as it had.
+    pub fn new(is_new: bool, is_sharded: bool) -> Overdraft {
+        let rebuild = if is_sharded { 8 } else { 4 };
+        Overdraft { first_build: if is_new { 1 } else { rebuild }, rebuild }
+    }
+}
 
 /// How far an index has followed one partition.
 #[derive(Clone, Copy)]
@@ -44,6 +58,11 @@ pub(crate) enum Progress {
 }
 
 impl Progress {
+    /// Returns true if the build waits for free memory.
+    pub(crate) fn is_paused(&self) -> bool {
+        matches!(self, Progress::Following { lacks_memory: true, .. })
+    }
+
     /// Returns about how many keys the index has yet to examine.
     pub(crate) fn backlog(&self) -> u64 {
         match self {
@@ -77,8 +96,7 @@ pub struct LocalIndex {
     pub(crate) subscription: Arc<Subscription>,
     /// The number of fields that documents have without being read again.
     pub(crate) older_fields: usize,
-    /// Whether a client has just asked for this definition, so that its build may wait for memory.
-    may_pause: bool,
+    overdraft: Overdraft,
     /// The revision up to which the tenant's indexes have been complete at some time.
     settled_revision: Arc<AtomicU64>,
     totals: Arc<FeedTotals>,
@@ -90,7 +108,7 @@ pub(super) struct Origin<'a> {
     pub(super) tenant: TenantId,
     pub(super) totals: &'a Arc<FeedTotals>,
     pub(super) settled_revision: &'a Arc<AtomicU64>,
-    pub(super) may_pause: bool,
+    pub(super) overdraft: Overdraft,
     /// The index that has had the name so far.
     pub(super) previous: Option<&'a LocalIndex>,
 }
@@ -129,7 +147,7 @@ impl LocalIndex {
             older_fields: extended.map_or(schema.field_count(), |previous| {
                 if previous.is_settled() { previous.schema.field_count() } else { previous.older_fields }
             }),
-            may_pause: origin.may_pause,
+            overdraft: origin.overdraft,
             settled_revision: origin.settled_revision.clone(),
             totals: origin.totals.clone(),
             shared: extended.map_or_else(|| Arc::new(new_contents()), |previous| previous.shared.clone()),
@@ -163,13 +181,10 @@ impl LocalIndex {
         Some(lock(&self.shared.readers).get(&partition)?.epoch)
     }
 
-    /// Returns true if older keys must not be read now. Only a first build waits, so whatever a server has accepted can be searched
-    /// after a restart or a failover, even if that exceeds the budget.
+    /// Returns true if older keys must not be read now.
     fn lacks_memory(&self, pool: &Pool) -> bool {
-        self.may_pause
-            && !self.is_settled()
-            && pool.used().saturating_sub(pool.budget()) > pool.budget() / OVERDRAFT_DIVISOR
-            && !pool.has_victims()
+        let eighths = if self.is_settled() { self.overdraft.rebuild } else { self.overdraft.first_build };
+        pool.used().saturating_sub(pool.budget()) > pool.budget() / 8 * eighths && !pool.has_victims()
     }
 
     /// Returns how far the index has followed the shard of a primary.

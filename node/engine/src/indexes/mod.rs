@@ -5,7 +5,7 @@
 mod background;
 mod local;
 
-pub use local::LocalIndex;
+pub use local::{LocalIndex, Overdraft};
 pub(crate) use local::{Progress, to_document};
 
 use crate::{
@@ -108,9 +108,13 @@ impl Indexes {
         }
     }
 
-    /// Makes these the only indexes. The first build of a new one waits for memory if `may_pause` is set. Returns the names of the new
-    /// ones that this release cannot parse.
-    pub fn configure(&self, wanted: &BTreeMap<TenantId, Arc<Definitions>>, may_pause: bool) -> Vec<Arc<str>> {
+    /// Makes these the only indexes. `overdraft` applies to the new ones. Returns the names of the new ones
+    /// that this release cannot parse.
+    pub fn configure(
+        &self,
+        wanted: &BTreeMap<TenantId, Arc<Definitions>>,
+        overdraft: Overdraft,
+    ) -> Vec<Arc<str>> {
         let mut configured = lock(&self.configured);
         let mut invalid = Vec::new();
         let none = Arc::default();
@@ -120,7 +124,7 @@ impl Indexes {
                 continue;
             }
             let previous = lock(&self.tenants).get(&id).cloned();
-            let next = self.build(id, previous.as_deref(), definitions, may_pause, &mut invalid);
+            let next = self.build(id, previous.as_deref(), definitions, overdraft, &mut invalid);
             lock(&self.tenants).insert(id, Arc::new(next));
             self.has_tenants.send_replace(true);
             // Writes count against the budget with their size in the index only from here on.
@@ -138,7 +142,7 @@ impl Indexes {
         tenant: TenantId,
         previous: Option<&TenantIndexes>,
         definitions: &Definitions,
-        may_pause: bool,
+        overdraft: Overdraft,
         invalid: &mut Vec<Arc<str>>,
     ) -> TenantIndexes {
         let settled_revision = previous.map(|previous| previous.settled_revision.clone()).unwrap_or_default();
@@ -157,7 +161,7 @@ impl Indexes {
                         tenant,
                         totals: &self.totals,
                         settled_revision: &settled_revision,
-                        may_pause,
+                        overdraft,
                         previous,
                     };
                     let index = LocalIndex::new(definition, origin);

@@ -3,7 +3,7 @@
 use super::value::Value;
 use crate::error::{Error, excerpt};
 use crate::geo::{Point, parse_point};
-use crate::text::map_case;
+use crate::text::map_text;
 use bytes::Bytes;
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, Timelike, Utc};
 use predis_types::earth;
@@ -61,11 +61,11 @@ static FUNCTIONS: &[Function] = &[
     unary("to_str", Body::Strict(|args| Ok(Value::Text(args[0].to_text())))),
     unary(
         "lower",
-        Body::Strict(|args| Ok(Value::Text(map_case(&args[0].to_text(), str::to_lowercase).into()))),
+        Body::Strict(|args| Ok(Value::Text(map_text(&args[0].to_text(), str::to_lowercase).into()))),
     ),
     unary(
         "upper",
-        Body::Strict(|args| Ok(Value::Text(map_case(&args[0].to_text(), str::to_uppercase).into()))),
+        Body::Strict(|args| Ok(Value::Text(map_text(&args[0].to_text(), str::to_uppercase).into()))),
     ),
     unary("strlen", Body::Strict(|args| Ok(Value::Number(args[0].to_text().len() as f64)))),
     Function {

@@ -181,7 +181,7 @@ impl Stage {
 impl Grouping {
     /// Adds a row to its group. If keys are lists, it belongs to the group of each combination of their items.
     fn add_row(&self, collected: &mut Collected, row: &Row, budget: &mut Budget<'_>) -> Result<(), Error> {
-        let choices: Vec<&[Value]> = self.keys.iter().map(|key| row.get(*key).items()).collect();
+        let choices: Vec<&[Value]> = self.keys.iter().map(|key| row.get_whole(*key).items()).collect();
         let combinations =
             choices.iter().fold(1_usize, |count, items| count.saturating_mul(items.len().max(1)));
         for mut combination in 0..combinations {

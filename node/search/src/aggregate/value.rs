@@ -16,6 +16,11 @@ pub(super) enum Value {
     Number(f64),
     Text(Bytes),
     List(Vec<Value>),
+    /// What a JSON path matches, from dialect 3 on. Steps compute with the first match, and replies have the array of all.
+    Matches {
+        first: Box<Value>,
+        array: Bytes,
+    },
 }
 
 impl Value {
@@ -37,6 +42,7 @@ impl Value {
             Value::Number(number) => *number != 0.0,
             Value::Text(text) => !text.is_empty(),
             Value::List(items) => !items.is_empty(),
+            Value::Matches { first, .. } => first.is_true(),
         }
     }
 
@@ -60,7 +66,7 @@ impl Value {
         match self {
             Value::Missing | Value::Null => Bytes::new(),
             Value::Number(number) => number_text(*number).into(),
-            Value::Text(text) => text.clone(),
+            Value::Text(text) | Value::Matches { array: text, .. } => text.clone(),
             Value::List(items) => items.iter().map(Value::to_text).collect::<Vec<_>>().join(&b',').into(),
         }
     }
@@ -75,6 +81,7 @@ impl Value {
             + match self {
                 Value::Text(text) => text.len(),
                 Value::List(items) => items.iter().map(Value::size_bytes).sum(),
+                Value::Matches { first, array } => first.size_bytes() + array.len(),
                 _ => 0,
             }
     }
@@ -96,6 +103,7 @@ impl Value {
             Value::Number(number) => Reply::Double(number),
             Value::Text(text) => Reply::Bulk(text),
             Value::List(items) => Reply::Array(items.into_iter().map(Value::encode).collect()),
+            Value::Matches { first, array } => Reply::Map(vec![(Reply::Bulk(array), first.encode())]),
         }
     }
 
@@ -106,6 +114,12 @@ impl Value {
             Reply::Double(number) => Value::Number(number),
             Reply::Bulk(text) => Value::Text(text),
             Reply::Array(items) => Value::List(items.into_iter().map(Value::decode).collect()),
+            Reply::Map(mut pairs) => match pairs.pop() {
+                Some((Reply::Bulk(array), first)) => {
+                    Value::Matches { first: Value::decode(first).into(), array }
+                }
+                _ => Value::Missing,
+            },
             _ => Value::Missing,
         }
     }
@@ -116,6 +130,7 @@ impl Value {
             Value::Number(_) => 1,
             Value::Text(_) => 2,
             Value::List(_) => 3,
+            Value::Matches { .. } => 4,
         }
     }
 }
@@ -129,6 +144,7 @@ impl Ord for Value {
             }
             (Value::Text(left), Value::Text(right)) => left.cmp(right),
             (Value::List(left), Value::List(right)) => left.cmp(right),
+            (Value::Matches { array: left, .. }, Value::Matches { array: right, .. }) => left.cmp(right),
             _ => self.rank().cmp(&other.rank()),
         }
     }
@@ -160,7 +176,16 @@ pub(super) struct Row {
 }
 
 impl Row {
+    /// Returns the value of a column with which steps compute.
     pub(super) fn get(&self, column: usize) -> &Value {
+        match self.get_whole(column) {
+            Value::Matches { first, .. } => first,
+            value => value,
+        }
+    }
+
+    /// Returns the value of a column as replies have it.
+    pub(super) fn get_whole(&self, column: usize) -> &Value {
         self.values.get(column).unwrap_or(&Value::Missing)
     }
 

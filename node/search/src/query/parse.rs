@@ -11,7 +11,7 @@ use super::{Filter, Pattern, PatternKind, Proximity, Query, VectorClause};
 use crate::args::{Args, non_negative, number};
 use crate::error::{Error, excerpt};
 use crate::schema::{FieldFlag, FieldKind, Schema};
-use crate::text::{lowercase, words};
+use crate::text::{blank_out_punctuation, lowercase, words};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -310,19 +310,31 @@ impl Parser<'_> {
     /// Returns the clause for a parameter's text, which matches as one term, as in Redis, or by all of its words. A star applies to the
     /// word beside it. Only stop words match nothing, so that a user's text never turns into no test at all.
     fn users_text(&self, text: Vec<u8>, kind: PatternKind) -> Filter {
-        let all: Vec<Vec<u8>> = words(&text).collect();
-        if all.len() < 2 && all.iter().all(|word| *word == text) {
-            return self.matching(text, kind);
+        // A document may have the same typographic punctuation, which is then part of its words, or plain punctuation instead.
+        let mut splits: Vec<Vec<Vec<u8>>> =
+            vec![words(&text).collect(), words(&blank_out_punctuation(&text)).collect()];
+        splits.dedup();
+        splits.retain(|words| !words.is_empty() && words[..] != *std::slice::from_ref(&text));
+        let mut choices: Vec<Filter> =
+            splits.into_iter().filter_map(|words| self.all_words(words, kind)).collect();
+        let whole = self.matching(text, kind);
+        if choices.is_empty() {
+            return whole;
         }
-        let last = all.len() - 1;
-        let parts = all.into_iter().enumerate().filter_map(|(position, word)| {
+        choices.push(whole);
+        Filter::Or(choices)
+    }
+
+    fn all_words(&self, words: Vec<Vec<u8>>, kind: PatternKind) -> Option<Filter> {
+        let last = words.len() - 1;
+        let parts = words.into_iter().enumerate().filter_map(|(position, word)| {
             let has_star_before = position == 0 && matches!(kind, PatternKind::Suffix | PatternKind::Infix);
             let has_star_after = position == last && matches!(kind, PatternKind::Prefix | PatternKind::Infix);
             let plain = if let PatternKind::Fuzzy(_) = kind { kind } else { self.plain_kind() };
             let kind = PatternKind::of_stars(has_star_before, has_star_after);
             kind.or((!self.is_stop_word(&word)).then_some(plain)).map(|kind| self.matching(word, kind))
         });
-        Filter::Or(self.all_of(parts.collect()).into_iter().chain([self.matching(text, kind)]).collect())
+        self.all_of(parts.collect())
     }
 
     fn is_stop_word(&self, word: &[u8]) -> bool {

@@ -139,9 +139,16 @@ fn results_are_sorted_and_have_the_requested_fields() {
 #[test]
 fn a_parameter_with_several_words_needs_all_of_them() {
     let mut shop = shop();
-    for (text, keys) in
-        [("Red, ROAD!", "ab"), ("the red map", "b"), ("map | shoes", ""), ("-road", "ab"), ("?", "")]
-    {
+    for (text, keys) in [
+        ("Red, ROAD!", "ab"),
+        ("the red map", "b"),
+        ("map | shoes", ""),
+        ("-road", "ab"),
+        ("?", ""),
+        ("“red” — road？", "ab"),
+        ("red\\ map", "b"),
+        ("…", ""),
+    ] {
         shop.parameter = bytes(text);
         assert_eq!(shop.matches("$v", "").concat(), keys, "{text}");
     }

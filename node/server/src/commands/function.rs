@@ -78,9 +78,7 @@ async fn update_libraries(
     should_remove: impl Fn(&str) -> bool + Sync,
 ) -> Result<bool, Error> {
     let tenant = request.session.tenant();
-    if super::replication::followed_redis(request).is_some() {
-        return Err(Error::WritesDisabled(predis_engine::ReadOnlyReason::Replica));
-    }
+    super::replication::ensure_not_following(request)?;
     let changed = request.propose(|state| {
         // Cluster clients send the command to every node, and the first node loads the library for all. Loading
         // identical code again must therefore not fail with "already exists".

@@ -29,6 +29,14 @@ pub(super) fn followed_redis(request: &Request<'_>) -> Option<RedisPrimary> {
     follows.then(|| following::followed(&context.meta.published().state))?
 }
 
+/// Rejects a change of functions or indexes while the server follows a Redis, which is then their only source.
+pub(super) fn ensure_not_following(request: &Request<'_>) -> Result<(), Error> {
+    match followed_redis(request) {
+        Some(_) => Err(Error::WritesDisabled(predis_engine::ReadOnlyReason::Replica)),
+        None => Ok(()),
+    }
+}
+
 /// Returns the Redis replicas of the client's tenant on this node, and the offset of its replication stream.
 pub(super) fn replicas_and_offset(request: &Request<'_>) -> (Vec<ReplicaSummary>, Option<u64>) {
     let feed = request.server.redis_replicas.feed(request.session.tenant());

@@ -78,3 +78,51 @@ fn replicated_commands_change_the_definitions() {
         assert_eq!(all.join(", "), expected, "{command}");
     }
 }
+
+#[test]
+fn the_changes_between_two_sets_of_definitions_travel_in_pings() {
+    let sets = [
+        &[][..],
+        &[("a", "SCHEMA n TAG"), ("live", "ALIAS a")],
+        &[("a", "SCHEMA n TAG m TAG"), ("live", "ALIAS a"), ("z", "SCHEMA t TEXT")],
+        &[("a", "ALIAS z"), ("live", "ALIAS z"), ("z", "SCHEMA t TEXT")],
+    ];
+    let shared =
+        |set: &[(&str, &str)]| set.iter().map(|(name, line)| ((*name).into(), texts(line).into())).collect();
+    let owned = |set: &[(&str, &str)]| {
+        Indexes(set.iter().map(|(name, line)| ((*name).into(), texts(line))).collect())
+    };
+    for (before, after) in sets.into_iter().flat_map(|before| sets.map(|after| (before, after))) {
+        let mut indexes = owned(before);
+        let changes = IndexChange::between(&shared(before), &shared(after));
+        assert_eq!(changes.is_empty(), before == after);
+        for change in changes {
+            indexes.apply(IndexChange::of_command(&change.to_ping().unwrap()).unwrap());
+        }
+        assert_eq!(indexes, owned(after));
+    }
+    assert_eq!(IndexChange::of_command(&["PING".into(), "hello".into()]), None);
+}
+
+#[test]
+fn a_shape_has_a_coordinate_system_only_in_newer_encodings() {
+    for (version, coordinates) in [(21, ""), (23, "0")] {
+        let index = format!("1 1 map 0 1 area 0 32 0 0 {coordinates} HASH 0 0 0 0 0 1.0 0 0 0");
+        let definition = "ON HASH PREFIX 0 SCORE 1 LANGUAGE english SCHEMA area AS area GEOSHAPE";
+        assert_eq!(search_module::definitions(version, &tokens(&index)), [define("map", definition)]);
+    }
+}
+
+#[test]
+fn only_dictionaries_that_exist_are_reported() {
+    assert_eq!(search_module::dictionaries(&tokens("2 0")), []);
+    assert_eq!(search_module::dictionaries(&tokens("2 1 words 0")).len(), 1);
+}
+
+#[test]
+fn a_quoted_command_keeps_its_words_apart() {
+    assert_eq!(
+        quote_command(&["FT.CREATE", "", "a b", "it's", "$.t[*]"]),
+        r#"FT.CREATE "" "a b" "it\'s" $.t[*]"#
+    );
+}

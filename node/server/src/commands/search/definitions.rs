@@ -1,7 +1,7 @@
 //! Creates, changes and drops indexes and their aliases. A definition consists of the arguments of FT.CREATE, and is part of the cluster metadata.
 
 use super::{authorize, coordinator, open, unknown_index};
-use crate::commands::{Request, is_keyword};
+use crate::commands::{Request, is_keyword, replication::ensure_not_following};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_engine::LocalIndex;
@@ -149,6 +149,7 @@ async fn change(
     name: &[u8],
     update: impl Fn(Option<&[String]>) -> Result<Option<Vec<String>>, Error> + Sync,
 ) -> Result<Reply, Error> {
+    ensure_not_following(request)?;
     let tenant = request.session.tenant();
     let name = text(name)?;
     let build_action = |state: &ClusterState| -> Result<Option<Action>, Error> {

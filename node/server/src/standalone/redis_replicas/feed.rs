@@ -1,6 +1,8 @@
 //! The commands that a tenant's Redis replicas have yet to receive. All replicas share the same chunks of memory.
 
 use bytes::{Bytes, BytesMut};
+use predis_meta::IndexDefinitions;
+use predis_rdb::IndexChange;
 use predis_resp::encode_command;
 use predis_shard::CommandSink;
 use predis_types::lock;
@@ -56,6 +58,8 @@ struct State {
     limit_bytes: u64,
     /// The version and the source code of the function libraries as of `offset`.
     libraries: (u64, BTreeMap<String, String>),
+    /// The index of the cluster metadata, and its definitions of search indexes, as of `offset`.
+    indexes: (u64, Arc<IndexDefinitions>),
     pinged_us: u64,
 }
 
@@ -79,7 +83,7 @@ impl State {
         }
     }
 
-    fn append_command(&mut self, args: &[&str]) {
+    fn append_command(&mut self, args: &[impl AsRef<[u8]>]) {
         let mut bytes = BytesMut::new();
         encode_command(args, &mut bytes);
         self.append(&[&bytes]);
@@ -116,6 +120,7 @@ impl Feed {
             replicas: BTreeMap::new(),
             limit_bytes: u64::MAX,
             libraries: Default::default(),
+            indexes: Default::default(),
             pinged_us: now_us,
         };
         Feed { id, state: Mutex::new(state), changed: Notify::new() }
@@ -166,6 +171,20 @@ impl Feed {
         added.for_each(|(_, code)| state.append_command(&["FUNCTION", "LOAD", "REPLACE", code]));
         state.append_command(&["EXEC"]);
         self.changed.notify_waiters();
+    }
+
+    /// Sends the changes that turn the previous search indexes into these, unless they are from older cluster metadata.
+    pub(super) fn set_indexes(&self, metadata_index: u64, indexes: Arc<IndexDefinitions>) {
+        let mut state = lock(&self.state);
+        if metadata_index <= state.indexes.0 {
+            return;
+        }
+        let (_, previous) = std::mem::replace(&mut state.indexes, (metadata_index, indexes.clone()));
+        if !Arc::ptr_eq(&previous, &indexes) {
+            let changes = IndexChange::between(&previous, &indexes);
+            changes.iter().filter_map(IndexChange::to_ping).for_each(|ping| state.append_command(&ping));
+            self.changed.notify_waiters();
+        }
     }
 }
 

@@ -179,7 +179,7 @@ impl Sync<'_> {
         let feed =
             server.redis_replicas.feed_or_insert(tenant, || Feed::new(random_id(context), offset, now_us));
         feed.tick(limit_bytes(context), now_us);
-        update_libraries(context, tenant, &feed);
+        update_definitions(context, tenant, &feed);
         let reader = ExportReader::Replica(Arc::downgrade(&feed) as Weak<dyn CommandSink>);
         let subscribe = || feed.subscribe(self.session.id, addr, now_us);
         let begin = exports.begin(self.partition, tenant, dialect, reader, subscribe);
@@ -309,10 +309,13 @@ impl Sync<'_> {
     }
 }
 
-fn update_libraries(context: &NodeContext, tenant: TenantId, feed: &Feed) {
-    if let Some(libraries) = context.meta.published().state.libraries(tenant) {
+/// Sends the changes of the tenant's functions and search indexes.
+fn update_definitions(context: &NodeContext, tenant: TenantId, feed: &Feed) {
+    let published = context.meta.published();
+    if let Some(libraries) = published.state.libraries(tenant) {
         feed.set_libraries(libraries.version, &libraries.texts);
     }
+    feed.set_indexes(published.index, published.state.indexes().get(&tenant).cloned().unwrap_or_default());
 }
 
 /// Feeds in what does not come from the shard. Returns when the replica cannot be kept up to date any more.
@@ -325,7 +328,7 @@ async fn supervise(
     let mut metadata = context.meta.watch();
     loop {
         metadata.mark_unchanged();
-        update_libraries(context, tenant, &subscription.feed);
+        update_definitions(context, tenant, &subscription.feed);
         subscription.feed.tick(limit_bytes(context), context.clock.mono_us());
         if let Some(reason) = subscription.end() {
             return Err(reason.to_owned());
