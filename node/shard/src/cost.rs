@@ -83,9 +83,14 @@ pub(crate) fn of_field(order: Order, name_bytes: usize, value_bytes: usize) -> u
     }
 }
 
-/// What the table of a collection takes besides its fields.
-pub(crate) fn of_table(order: Order) -> u64 {
-    if order == Order::Name { APART_BYTES } else { TABLE_BYTES }
+/// Returns what a field takes in a compact table: itself, two lengths, and the spare space of its leaf.
+pub(crate) fn of_compact_field(name_bytes: usize, value_bytes: usize) -> u64 {
+    (name_bytes + value_bytes + 2) as u64 * 9 / 8
+}
+
+/// Returns what the table of a collection takes besides its fields.
+pub(crate) fn of_table(has_index: bool) -> u64 {
+    if has_index { TABLE_BYTES } else { APART_BYTES }
 }
 
 impl Cost {

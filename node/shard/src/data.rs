@@ -291,6 +291,11 @@ impl Data {
         }
     }
 
+    /// Returns a page of places in no particular order; see [`Index::scan`].
+    pub(crate) fn scan(&self, from: HashPosition, limit: usize) -> IndexPage {
+        self.index.scan(from, limit, &StoredKeys(self.hasher, &self.arena))
+    }
+
     /// Returns a page of places in hash order; see [`Index::page`].
     pub(crate) fn page(&self, from: HashPosition, limit: usize) -> IndexPage {
         self.index.page(from, limit, &StoredKeys(self.hasher, &self.arena))

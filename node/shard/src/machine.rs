@@ -1,4 +1,6 @@
-//! Processor-level helpers: memory prefetching, and comparing or summing many bytes at once.
+//! Processor-level helpers: memory prefetching, vector instructions, and comparing or summing many bytes at once.
+
+use std::ops::RangeInclusive;
 
 /// The size of a cache line.
 pub(crate) const LINE_BYTES: usize = 64;
@@ -106,6 +108,18 @@ pub(crate) fn match_mask(words: [u64; 2], byte: u8) -> u32 {
         .fold(0, |bits, other| bits << 1 | u32::from(other == byte))
 }
 
+/// Like [`match_mask`], for the bytes that are in a range, which must not be empty.
+#[inline]
+pub(crate) fn range_mask(words: [u64; 2], range: RangeInclusive<u8>) -> u32 {
+    let width = range.end() - range.start();
+    let excess = |word: u64| {
+        u64::from_le_bytes(
+            word.to_le_bytes().map(|byte| byte.wrapping_sub(*range.start()).saturating_sub(width)),
+        )
+    };
+    match_mask(words.map(excess), 0)
+}
+
 /// Returns the sum of `bytes`, adding eight bytes at a time.
 #[inline]
 pub(crate) fn sum(bytes: &[u8]) -> usize {
@@ -124,9 +138,80 @@ pub(crate) fn sum(bytes: &[u8]) -> usize {
     words.iter().map(|word| sum_word(u64::from_le_bytes(*word))).sum::<usize>() + sum_word(last)
 }
 
+/// Runs `work` with the widest vector instructions that this processor has. Only code that is inlined into it gets them, so it
+/// must be marked `#[inline(always)]`, and use plain loops.
+#[inline]
+pub(crate) fn vectorized<R>(work: impl FnOnce() -> R) -> R {
+    pulp::Arch::new().dispatch(work)
+}
+
+/// Returns the number of bits that are set.
+pub(crate) fn count_ones(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks::<8>();
+    vectorized(
+        #[inline(always)]
+        || {
+            let mut count = 0;
+            for word in words {
+                count += u64::from(u64::from_ne_bytes(*word).count_ones());
+            }
+            for byte in rest {
+                count += u64::from(byte.count_ones());
+            }
+            count
+        },
+    )
+}
+
+/// Returns how many bytes at the start equal `byte`.
+#[inline]
+pub(crate) fn count_leading(bytes: &[u8], byte: u8) -> usize {
+    const BLOCK_BYTES: usize = 128;
+    let count_in = |bytes: &[u8]| {
+        let (words, rest) = bytes.as_chunks::<8>();
+        let equal = words.iter().take_while(|word| **word == [byte; 8]).count();
+        let rest = words.get(equal).map_or(rest, |word| word);
+        8 * equal + rest.iter().take_while(|other| **other == byte).count()
+    };
+    // Most runs are short, and would not repay the choice of instructions.
+    let count = count_in(&bytes[..bytes.len().min(BLOCK_BYTES)]);
+    if count < BLOCK_BYTES {
+        return count;
+    }
+    let skipped = vectorized(
+        #[inline(always)]
+        || {
+            let mut skipped = 0;
+            for block in bytes.as_chunks::<BLOCK_BYTES>().0 {
+                let mut differences = 0;
+                for other in block {
+                    differences |= other ^ byte;
+                }
+                if differences != 0 {
+                    break;
+                }
+                skipped += BLOCK_BYTES;
+            }
+            skipped
+        },
+    );
+    skipped + count_in(&bytes[skipped..])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bits_and_leading_bytes_are_counted_at_every_length() {
+        for len in 0..600 {
+            let mut bytes = vec![0xf1; len];
+            assert_eq!((count_ones(&bytes), count_leading(&bytes, 0xf1)), (5 * len as u64, len));
+            bytes.push(0xf0);
+            bytes.resize(700, 0xf1);
+            assert_eq!((count_leading(&bytes, 0xf1), count_leading(&bytes, 0)), (len, 0));
+        }
+    }
 
     #[test]
     fn every_byte_is_added_once() {
@@ -141,6 +226,7 @@ mod tests {
         let bytes: [u8; 16] = std::array::from_fn(|index| if index % 5 == 0 { 200 } else { index as u8 });
         let words = [0, 1].map(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
         assert_eq!(match_mask(words, 200), 0b1000_0100_0010_0001);
+        assert_eq!(range_mask(words, 13..=200), 0b1110_0100_0010_0001);
         assert_eq!(
             (match_mask(words, 7), match_mask(words, 201), match_mask([0; 2], 0)),
             (1 << 7, 0, 0xffff)

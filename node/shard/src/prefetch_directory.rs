@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 
 use crate::arena::{BlockAddresses, Place};
 use crate::data::Data;
-use crate::index::{Buckets, Index, TableAddresses, top_bits};
+use crate::index::{Buckets, Index, TableAddresses, tag_of, top_bits};
 use crate::machine::prefetch_address;
 
 /// A keyspace is first published when its index is rebuilt with at least this many keys. A smaller one probably stays in the CPU
@@ -60,11 +60,16 @@ struct SegmentView {
     buckets: Buckets,
     /// The position of the segment in the index's own list.
     number: u32,
+    depth: u32,
 }
 
 impl SegmentView {
     fn of(index: &Index, prefix: usize) -> SegmentView {
-        SegmentView { buckets: index.buckets(prefix).clone(), number: index.segment_number(prefix) }
+        SegmentView {
+            buckets: index.buckets(prefix).clone(),
+            number: index.segment_number(prefix),
+            depth: index.segment_depth(prefix),
+        }
     }
 }
 
@@ -83,11 +88,11 @@ impl PrefetchDirectory {
             _ => views.get(position_of(views, tenant)).filter(|view| view.tenant == tenant)?,
         };
         let prefix = top_bits(hash, view.depth);
-        let SegmentView { buckets, number } = view.segments.get(prefix)?;
+        let SegmentView { buckets, number, depth } = view.segments.get(prefix)?;
         buckets.prefetch(hash);
         view.tables.prefetch(prefix, *number);
         view.hot_fields.into_iter().for_each(prefetch_address);
-        Some(PendingRecord { buckets, blocks: &view.blocks, hash })
+        Some(PendingRecord { buckets, blocks: &view.blocks, hash, tag: tag_of(hash, *depth) })
     }
 
     /// Adds a view in front of its tenant's others.
@@ -117,6 +122,7 @@ pub struct PendingRecord<'r> {
     buckets: &'r Buckets,
     blocks: &'r BlockAddresses,
     hash: u64,
+    tag: u8,
 }
 
 impl PendingRecord<'_> {
@@ -138,7 +144,7 @@ impl PendingRecord<'_> {
 
     #[inline]
     fn likely_place(&self) -> Option<Place> {
-        self.buckets.likely_place(self.hash).map(Place::from_bits)
+        self.buckets.likely_place(self.hash, self.tag).map(Place::from_bits)
     }
 }
 

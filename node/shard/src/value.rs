@@ -3,10 +3,11 @@
 //! Knows nothing of keys, expiry or commands.
 
 use bytes::{Bytes, BytesMut};
-use predis_types::packed::{Field, Unpack};
+use predis_types::packed::Unpack;
 
+use crate::collection::cost_as_table;
 use crate::collection::{Limit, Limits};
-use crate::cost::{Cost, INLINE_BYTES, of_field};
+use crate::cost::{Cost, INLINE_BYTES};
 use crate::types::{Kind, field_expiry};
 
 /// Past this length a growing string gets this much spare room instead of as much again.
@@ -54,10 +55,7 @@ impl Value {
     pub fn memory_cost(&self, key_bytes: usize, expires: bool) -> u64 {
         match self {
             Value::Collection(kind, packed) if packed.len() > 2 * INLINE_BYTES => {
-                let cost = |(name, value): Field<'_>| {
-                    of_field(kind.order(), name.len(), value.map_or(0, <[u8]>::len))
-                };
-                Cost::Memory.of(key_bytes, 0, expires) + Unpack(packed).map(cost).sum::<u64>()
+                Cost::Memory.of(key_bytes, 0, expires) + cost_as_table(kind.order(), packed)
             }
             // How a small collection is stored depends on its fields, so only their contents are certain to count.
             Value::Collection(_, packed) => {

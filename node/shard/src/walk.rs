@@ -20,7 +20,7 @@ const SWAPPED_BYTES: u64 = 16 << 20;
 /// One step of a SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
-    /// The keys that were let through, in hash order.
+    /// The keys that have passed the filters.
     pub keys: Vec<Bytes>,
     /// Where to go on; `None`: the partition is done.
     pub next: Option<HashPosition>,
@@ -37,7 +37,7 @@ fn key_at(
     (found == database && accept(key)).then(|| Bytes::copy_from_slice(key)).filter(|_| store.check_live(at))
 }
 
-/// Up to `limit` such keys, in hash order from a position on.
+/// Up to `limit` such keys from a position on.
 fn collect(
     store: &mut Store<'_>,
     database: Database,
@@ -47,7 +47,7 @@ fn collect(
 ) -> Vec<Bytes> {
     let (mut keys, mut from) = (Vec::new(), Some(from));
     while let Some(position) = from.filter(|_| keys.len() < limit && store.keyspace.len_of(database) > 0) {
-        let page = store.keyspace.page(position, STRIDE);
+        let page = store.keyspace.data().scan(position, STRIDE);
         let found =
             page.handles.into_iter().filter_map(|at| key_at(store, database, Place::from_bits(at), &accept));
         keys.extend(found.take(limit - keys.len()));
@@ -62,7 +62,7 @@ impl Shard {
         self.tenants.get(tenant).map_or(0, |keyspace| keyspace.len_of(database))
     }
 
-    /// One step of SCAN: looks at `options.count` keys from a position on.
+    /// One step of SCAN: looks at about `options.count` keys from a position on.
     pub fn scan(
         &mut self,
         cx: &Context<'_>,
@@ -72,7 +72,7 @@ impl Shard {
         effects: &mut dyn Journal,
     ) -> ScanPage {
         self.with_store(cx, effects, |store| {
-            let page = store.keyspace.page(from, options.count);
+            let page = store.keyspace.data().scan(from, options.count);
             let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
                 // An expired key that does not match stays, because another client may have locked it.
                 let is_wanted = options.matches_key(&store.entry(at))
@@ -84,7 +84,7 @@ impl Shard {
         })
     }
 
-    /// KEYS of one partition, in hash order. Takes time in proportion to all its keys.
+    /// KEYS of one partition. Takes time in proportion to all its keys.
     pub fn keys(
         &mut self,
         cx: &Context<'_>,
@@ -192,7 +192,7 @@ impl Shard {
         keys.filter(|(found, key)| *found == database && key_slot(key) == slot).count()
     }
 
-    /// CLUSTER GETKEYSINSLOT: up to `limit` keys, in hash order. Takes time as [`Shard::count_keys_in_slot`].
+    /// CLUSTER GETKEYSINSLOT: up to `limit` keys. Takes time as [`Shard::count_keys_in_slot`].
     pub fn keys_in_slot(
         &mut self,
         cx: &Context<'_>,

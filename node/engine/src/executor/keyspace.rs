@@ -70,7 +70,7 @@ pub enum KeyspaceReply {
     Count(u64),
     /// The keys from one iteration of SCAN, and the position at which to continue.
     Page(ScanPage),
-    /// Keys in hash order.
+    /// Keys in no particular order.
     Keys(Vec<Bytes>),
     /// A key, or `None` if there are no keys.
     Key(Option<Bytes>),

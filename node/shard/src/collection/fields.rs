@@ -13,7 +13,8 @@ use super::table::{Table, pair};
 use crate::arena::Place;
 use crate::data::Data;
 use crate::error::CommandError;
-use crate::hashing::HashPosition;
+use crate::hashing::{HashPosition, KeyHasher};
+use crate::index::IndexPage;
 
 /// The fields of one key.
 #[derive(Clone, Copy)]
@@ -58,13 +59,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn get(self, name: &[u8]) -> Option<&'a [u8]> {
         match self {
             Fields::Leaf(leaf) => leaf.find(name).map(|(_, value)| value),
-            Fields::Table(Table { hashed: Some(data), .. }) => {
-                data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value())
-            }
-            Fields::Table(table) => {
-                let target = Target::new(Order::Name, (name, &[]));
-                table.tree.leaf_of(&target).0.place_of(&target).1
-            }
+            Fields::Table(table) => table.get(name),
         }
     }
 
@@ -155,21 +150,39 @@ impl<'a> Fields<'a> {
         pack(self.iter().map(|(name, value)| (name, Some(value))))
     }
 
-    /// About so many from a position on, and where to go on. A small collection comes whole.
-    pub(crate) fn page(self, from: HashPosition, count: usize) -> (Vec<Pair<'a>>, Option<HashPosition>) {
+    /// Returns about `count` fields from a position on, and the next position. Without a hash index, it returns all fields.
+    pub(crate) fn scan(self, from: HashPosition, count: usize) -> (Vec<Pair<'a>>, Option<HashPosition>) {
         let Some(data) = self.hashed() else { return (self.iter().collect(), None) };
-        let page = data.page(from, count);
-        (page.handles.into_iter().map(|at| pair(data, Place::from_bits(at))).collect(), page.next)
+        pairs_of(data, data.scan(from, count))
+    }
+
+    /// Like [`Fields::scan`], but never returns a field before `from`, and no more than `count` fields of a hash index.
+    pub(crate) fn page(
+        self,
+        from: HashPosition,
+        count: usize,
+        hasher: KeyHasher,
+    ) -> (Vec<Pair<'a>>, Option<HashPosition>) {
+        if let Some(data) = self.hashed() {
+            return pairs_of(data, data.page(from, count));
+        }
+        // The collection may have had an index when the previous page was read.
+        let is_unread = |(name, _): &Pair<'_>| {
+            from == HashPosition::START || HashPosition::of_hash(hasher.hash(name)) >= from
+        };
+        (self.iter().filter(is_unread).collect(), None)
     }
 
     /// Draws one after the other, each from all.
     pub(crate) fn draws(self, seed: u64) -> impl Iterator<Item = Pair<'a>> {
-        let few: Vec<Pair<'a>> =
-            if self.len() <= super::LEAF_FIELDS { self.iter().collect() } else { Vec::new() };
+        // An index with few fields does not draw them uniformly.
+        let is_sparse = self.hashed().is_some() && self.len() <= super::LEAF_FIELDS;
+        let few: Vec<Pair<'a>> = if is_sparse { self.iter().collect() } else { Vec::new() };
         let mut rng = SplitMix64::new(seed);
         std::iter::from_fn(move || match self.hashed() {
-            Some(data) if few.is_empty() => data.random(rng.next_u64()).map(|at| pair(data, at)),
-            _ => few.get(rng.below(few.len().max(1) as u64) as usize).copied(),
+            Some(data) if !is_sparse => data.random(rng.next_u64()).map(|at| pair(data, at)),
+            Some(_) => few.get(rng.below(self.len().max(1) as u64) as usize).copied(),
+            None => self.at(rng.below(self.len().max(1) as u64) as usize),
         })
     }
 
@@ -200,4 +213,8 @@ impl<'a> Fields<'a> {
         }
         all
     }
+}
+
+fn pairs_of(data: &Data, page: IndexPage) -> (Vec<Pair<'_>>, Option<HashPosition>) {
+    (page.handles.into_iter().map(|at| pair(data, Place::from_bits(at))).collect(), page.next)
 }

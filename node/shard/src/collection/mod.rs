@@ -1,7 +1,7 @@
 //! Collections: every type but strings is a map of fields, from names to values, in an [`Order`].
 //!
 //! ```text
-//!   small: a Leaf in the key's record          large: a Table, which has a hash index, a counted tree, or both
+//!   small: a Leaf in the key's record          larger: a Table, which has a counted tree, a hash index, or both
 //! ```
 //! Storage, budgets, replication and backups know no more of a type than its number. Does not know what fields mean.
 
@@ -33,7 +33,7 @@ pub use limits::Limit;
 pub(crate) use limits::Limits;
 pub(crate) use order::{Order, Pair};
 pub(crate) use pieces::Left;
-pub(crate) use table::Table;
+pub(crate) use table::{Table, cost_as_table};
 
 /// The most fields of a hash or set that one change may set, and what they may cost. [`Limits`] derives the other limits.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;

@@ -39,13 +39,10 @@ impl Fields<'_> {
         };
         let (pairs, left) = match left {
             Left::From(from) => {
-                let (mut pairs, mut next) = self.page(from, count);
+                let (mut pairs, mut next) = self.page(from, count, hasher);
                 let shorter = fitting(&pairs);
                 if shorter < pairs.len() {
-                    (pairs, next) = self.page(from, shorter);
-                }
-                if let Fields::Leaf(_) = self {
-                    pairs.retain(|(name, _)| HashPosition::of_hash(hasher.hash(name)) >= from);
+                    (pairs, next) = self.page(from, shorter, hasher);
                 }
                 (pairs, next.map(Left::From))
             }

@@ -5,9 +5,8 @@ use std::ops::Range;
 use predis_types::packed::{Field, Unpack, pack};
 
 use super::limits::count_within;
-use super::{Fields, Limits, Order, pack_edit};
+use super::{Fields, Limits, Order, cost_as_table, pack_edit};
 use crate::arena::Place;
-use crate::cost;
 use crate::effect::{Effect, Journal};
 use crate::error::CommandError;
 use crate::request::Key;
@@ -211,10 +210,8 @@ impl Store<'_> {
         expire_at_ms: Option<u64>,
     ) -> Result<(), CommandError> {
         let limit = crate::admission::max_entry_cost(self.cx.pool);
-        let cost =
-            |(name, value): Field<'_>| cost::of_field(kind.order(), name.len(), value.map_or(0, <[u8]>::len));
         // A field takes two packed bytes at least, and then costs less than a hundred.
-        let fits = 50 * fields.len() as u64 <= limit || Unpack(fields).map(cost).sum::<u64>() <= limit;
+        let fits = 50 * fields.len() as u64 <= limit || cost_as_table(kind.order(), fields) <= limit;
         if fits { self.set_fields(key, kind, fields, expire_at_ms) } else { Err(CommandError::OutOfMemory) }
     }
 

@@ -1,25 +1,36 @@
-//! A large collection. It grows and shrinks in small steps. Does not know whose it is.
+//! A collection that is too large for one leaf. It grows and shrinks in small steps.
+//!
+//! | order   | up to a few hundred short fields (*compact*) | beyond that                         |
+//! |---------|----------------------------------------------|-------------------------------------|
+//! | name    | a tree                                       | a tree                              |
+//! | arrival | a tree in the order of names                 | a hash index                        |
+//! | score   | a tree, whose leaves are searched for a name | a hash index, and a tree of scores  |
 
 use predis_policy::{MissCost, Rank};
-use predis_types::packed::Field;
+use predis_types::packed::{Field, Unpack};
 
-use super::leaf::Leaf;
+use super::leaf::{Leaf, written};
 use super::order::{Order, Pair, Target, score};
 use super::tree::Tree;
+use super::{Fields, LEAF_FIELDS};
 use crate::arena::Place;
-use crate::cost::{self, Cost};
+use crate::cost::{self, Cost, INLINE_BYTES};
 use crate::data::{Content, Data};
 use crate::hashing::KeyHasher;
 use crate::record::{self, Form};
 use crate::same::same;
 
-/// The fields.
+/// The most that the fields of a compact table may cost. Scans and transfers read such a table whole.
+const MAX_COMPACT_COST: u64 = 80 << 10;
+
+/// The fields of a large collection.
 pub(crate) struct Table {
-    /// As the keys of a partition lie, and scanned in hash order; unless the tree finds them by name.
+    /// Stores the fields as a partition stores its keys, and is scanned in hash order.
     pub(super) hashed: Option<Box<Data>>,
-    /// In their order, if they have one. Beside an index it has scores in place of values.
+    /// The fields in their order. Beside an index it has scores in place of values.
     pub(super) tree: Tree,
     order: Order,
+    hasher: KeyHasher,
     cost: u64,
 }
 
@@ -28,22 +39,49 @@ pub(super) fn pair(data: &Data, at: Place) -> Pair<'_> {
     (entry.key(), entry.value())
 }
 
+/// Returns the most fields that a compact table may have. These are Redis's limits for its own compact encodings.
+fn max_compact_fields(order: Order) -> usize {
+    if order == Order::Score { 128 } else { 512 }
+}
+
+/// Returns true if a field needs a hash index, because every edit of a neighbour in a leaf would copy it.
+fn is_long((name, value): Field<'_>) -> bool {
+    value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES)
+}
+
+/// Returns what packed fields take if they are stored as a table.
+pub(crate) fn cost_as_table(order: Order, packed: &[u8]) -> u64 {
+    let sizes = || Unpack(packed).map(|(name, value)| (name.len(), value.map_or(0, <[u8]>::len)));
+    if order != Order::Name
+        && sizes().nth(max_compact_fields(order)).is_none()
+        && !Unpack(packed).any(is_long)
+    {
+        let cost =
+            sizes().map(|(name_bytes, value_bytes)| cost::of_compact_field(name_bytes, value_bytes)).sum();
+        if cost <= MAX_COMPACT_COST {
+            return cost;
+        }
+    }
+    sizes().map(|(name_bytes, value_bytes)| cost::of_field(order, name_bytes, value_bytes)).sum()
+}
+
 impl Table {
     pub(crate) fn new(order: Order, hasher: KeyHasher) -> Table {
-        let hashed = (order != Order::Name).then(|| Box::new(Data::new(hasher, (Cost::Memory, false))));
-        Table { hashed, tree: Tree::default(), order, cost: 0 }
+        Table { hashed: None, tree: Tree::default(), order, hasher, cost: 0 }
     }
 
-    /// With the fields of a small collection.
+    /// Creates a table with the fields of a small collection.
     pub(super) fn of(leaf: Leaf<'_>, order: Order, hasher: KeyHasher) -> Table {
         let mut table = Table::new(order, hasher);
-        if order == Order::Name {
-            table.tree = Tree::from_leaf(leaf, order);
-            table.cost =
-                leaf.pairs().map(|(name, value)| cost::of_field(order, name.len(), value.len())).sum();
+        table.cost = leaf.pairs().map(|(name, value)| table.field_cost(name, Some(value.len()))).sum();
+        table.tree = if order == Order::Arrival {
+            let mut pairs: Vec<Pair<'_>> = leaf.pairs().collect();
+            pairs.sort_unstable();
+            Tree::from_leaf(Leaf(&written(pairs.iter().copied())), Order::Name)
         } else {
-            table.put_all(leaf.pairs().map(|(name, value)| (name, Some(value))));
-        }
+            Tree::from_leaf(leaf, order)
+        };
+        table.index_if_outgrown();
         table
     }
 
@@ -53,41 +91,128 @@ impl Table {
 
     /// What it takes of a budget: more than its fields take packed.
     pub(crate) fn cost(&self) -> u64 {
-        cost::of_table(self.order) + self.cost
+        cost::of_table(self.hashed.is_some()) + self.cost
     }
 
     /// Whether it has shrunk so far that it is to be a leaf again: well below where it became a table.
     pub(crate) fn is_small(&self) -> bool {
-        self.len() <= super::LEAF_FIELDS * 3 / 4 && self.cost <= cost::INLINE_BYTES as u64 * 7 / 8
+        self.len() <= LEAF_FIELDS * 3 / 4 && self.cost <= INLINE_BYTES as u64 * 7 / 8
+    }
+
+    /// Returns true if the table gets a hash index when it grows, and has none yet.
+    fn is_compact(&self) -> bool {
+        self.hashed.is_none() && self.order != Order::Name
+    }
+
+    fn field_cost(&self, name: &[u8], value_bytes: Option<usize>) -> u64 {
+        match value_bytes {
+            Some(bytes) if self.is_compact() => cost::of_compact_field(name.len(), bytes),
+            Some(bytes) => cost::of_field(self.order, name.len(), bytes),
+            None => 0,
+        }
+    }
+
+    /// Returns the value of a field.
+    #[inline]
+    pub(super) fn get(&self, name: &[u8]) -> Option<&[u8]> {
+        match &self.hashed {
+            Some(data) => data.seek(data.hasher.hash(name), name).map(|(_, entry)| entry.value()),
+            None if self.order == Order::Score => self.tree.search_all(name),
+            None => {
+                let target = Target::new(Order::Name, (name, &[]));
+                self.tree.leaf_of(&target).0.place_of(&target).1
+            }
+        }
     }
 
     /// Sets and removes fields. Returns the change in their number.
-    pub(crate) fn put_all<'f>(&mut self, fields: impl Iterator<Item = Field<'f>>) -> i64 {
-        let Table { order, .. } = *self;
+    pub(crate) fn put_all<'f>(&mut self, fields: impl Iterator<Item = Field<'f>> + Clone) -> i64 {
         let old_len = self.len();
+        if self.is_compact() && fields.clone().nth(max_compact_fields(self.order)).is_some() {
+            self.build_index();
+        }
         let mut fields = fields.peekable();
-        while let Some((name, value)) = fields.next() {
-            let old_bytes = match (&mut self.hashed, value) {
-                (Some(data), _) => {
-                    put_hashed(data, (order == Order::Score).then_some(&mut self.tree), (name, value))
+        while let Some(field @ (name, value)) = fields.next() {
+            let old_bytes = match (&mut self.hashed, self.order, value) {
+                (Some(data), order, _) => {
+                    put_hashed(data, (order == Order::Score).then_some(&mut self.tree), field)
                 }
-                (None, Some(value)) => self.tree.insert(&Target::new(order, (name, value))),
-                (None, None) => self.tree.remove(&Target::new(order, (name, &[])), |(name, value)| {
-                    let is_removed = fields.next_if(|next| next.1.is_none() && same(next.0, name)).is_some();
-                    if is_removed {
-                        self.cost -= cost::of_field(order, name.len(), value.len());
-                    }
-                    is_removed
-                }),
+                (None, Order::Arrival | Order::Score, _) => {
+                    self.put_compact(field);
+                    continue;
+                }
+                (None, Order::Name, Some(value)) => {
+                    self.tree.insert(&Target::new(Order::Name, (name, value)))
+                }
+                (None, Order::Name, None) => {
+                    self.tree.remove(&Target::new(Order::Name, (name, &[])), |(name, value)| {
+                        let is_removed =
+                            fields.next_if(|next| next.1.is_none() && same(next.0, name)).is_some();
+                        if is_removed {
+                            self.cost -= cost::of_field(Order::Name, name.len(), value.len());
+                        }
+                        is_removed
+                    })
+                }
             };
-            let new_bytes = value.map(<[u8]>::len);
-            if new_bytes != old_bytes {
-                let cost =
-                    |bytes: Option<usize>| bytes.map_or(0, |bytes| cost::of_field(order, name.len(), bytes));
-                self.cost = self.cost + cost(new_bytes) - cost(old_bytes);
-            }
+            self.account(field, old_bytes);
         }
         self.len() as i64 - old_len as i64
+    }
+
+    /// Updates the cost after a field was set or removed.
+    #[inline]
+    fn account(&mut self, (name, value): Field<'_>, old_bytes: Option<usize>) {
+        let new_bytes = value.map(<[u8]>::len);
+        if new_bytes != old_bytes {
+            self.cost = self.cost + self.field_cost(name, new_bytes) - self.field_cost(name, old_bytes);
+        }
+    }
+
+    /// Sets or removes a field of a compact table, which gets a hash index if it outgrows that form.
+    #[inline(never)]
+    fn put_compact(&mut self, field @ (name, value): Field<'_>) {
+        if is_long(field) {
+            self.build_index();
+            return self.put_indexed(field);
+        }
+        let old_bytes = if self.order == Order::Score {
+            let old_score = self.tree.search_all(name).map(|old| score(old).to_vec());
+            let old_bytes = old_score
+                .and_then(|old| self.tree.remove(&Target::new(Order::Score, (name, &old)), |_| false));
+            if let Some(value) = value {
+                self.tree.insert(&Target::new(Order::Score, (name, value)));
+            }
+            old_bytes
+        } else if let Some(value) = value {
+            self.tree.insert(&Target::new(Order::Name, (name, value)))
+        } else {
+            self.tree.remove(&Target::new(Order::Name, (name, &[])), |_| false)
+        };
+        self.account(field, old_bytes);
+        self.index_if_outgrown();
+    }
+
+    fn index_if_outgrown(&mut self) {
+        if self.is_compact() && (self.len() > max_compact_fields(self.order) || self.cost > MAX_COMPACT_COST)
+        {
+            self.build_index();
+        }
+    }
+
+    /// Sets or removes a field of a table that has a hash index.
+    fn put_indexed(&mut self, field: Field<'_>) {
+        let scores = (self.order == Order::Score).then_some(&mut self.tree);
+        let old_bytes = self.hashed.as_mut().and_then(|data| put_hashed(data, scores, field));
+        self.account(field, old_bytes);
+    }
+
+    /// Moves the fields of a compact table into a hash index.
+    #[cold]
+    fn build_index(&mut self) {
+        let hashed = Some(Box::new(Data::new(self.hasher, (Cost::Memory, false))));
+        let compact = std::mem::replace(self, Table { hashed, ..Table::new(self.order, self.hasher) });
+        Fields::Table(&compact).iter().for_each(|(name, value)| self.put_indexed((name, Some(value))));
     }
 }
 

@@ -66,6 +66,19 @@ impl Tree {
         }
     }
 
+    /// Returns the value of the field with this name, whatever the order. It visits every leaf.
+    pub(super) fn search_all(&self, name: &[u8]) -> Option<&[u8]> {
+        let mut rank = 0;
+        while rank < self.len() {
+            let (leaf, _) = self.leaf_at(rank);
+            if let Some((_, value)) = leaf.find(name) {
+                return Some(value);
+            }
+            rank += leaf.len();
+        }
+        None
+    }
+
     /// Sets a field. Returns the length of the value that it replaces.
     pub(super) fn insert(&mut self, field: &Target<'_>) -> Option<usize> {
         let (name, value) = field.pair;

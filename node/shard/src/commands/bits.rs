@@ -8,6 +8,7 @@ use predis_resp::{Reply, parse_integer};
 use super::{ensure, integer, length, lookup_string, read_string, word};
 use crate::collection::work;
 use crate::error::CommandError;
+use crate::machine::{count_leading, count_ones, vectorized};
 use crate::request::Request;
 use crate::store::Store;
 
@@ -50,30 +51,36 @@ fn ends(args: &[&[u8]]) -> Result<(i64, i64, usize), CommandError> {
     }
 }
 
-/// The bits between these ends, and the bytes that they are in, inverted by `flip`, with all other bits cleared.
-fn cut(
-    string: &[u8],
-    (start, end, unit): (i64, i64, usize),
-    flip: u8,
-) -> (Range<usize>, impl Iterator<Item = u8>) {
+/// The part of a string between two bits.
+struct Span<'a> {
+    bits: Range<usize>,
+    /// The first and the last byte, inverted by the caller's mask, with the bits outside the span cleared. A byte that the span
+    /// does not have is 0.
+    first: u8,
+    last: u8,
+    /// The bytes between those two, as they are.
+    middle: &'a [u8],
+}
+
+fn span(string: &[u8], (start, end, unit): (i64, i64, usize), flip: u8) -> Span<'_> {
     let span = super::range::span(start, end, string.len() * 8 / unit);
     let bits = span.start * unit..span.end * unit;
     let (head, tail) = (0xff_u8 >> (bits.start % 8), 0xff_u8 << (bits.end.wrapping_neg() % 8));
     let (first, middle, last) = match &string[bits.start / 8..bits.end.div_ceil(8)] {
-        [first, middle @ .., last] => (Some((first ^ flip) & head), middle, Some((last ^ flip) & tail)),
-        few => (few.first().map(|only| (only ^ flip) & head & tail), &[][..], None),
+        [first, middle @ .., last] => ((first ^ flip) & head, middle, (last ^ flip) & tail),
+        few => (few.first().map_or(0, |only| (only ^ flip) & head & tail), &[][..], 0),
     };
-    (bits, first.into_iter().chain(middle.iter().map(move |byte| byte ^ flip)).chain(last))
+    Span { bits, first, last, middle }
 }
 
 /// `BITCOUNT key [start end [BYTE|BIT]]`
 pub(crate) fn bitcount(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     ensure(request.args.len() != 3, "ERR syntax error")?;
     let ends = ends(&request.args[2..])?;
-    let (bits, bytes) = cut(read_string(store, request.key())?, ends, 0);
-    let count: i64 = bytes.map(|byte| i64::from(byte.count_ones())).sum();
-    store.effects.record_work(work(bits.len()));
-    Ok(count.into())
+    let Span { bits, first, last, middle } = span(read_string(store, request.key())?, ends, 0);
+    let count = count_ones(middle) + u64::from(first.count_ones() + last.count_ones());
+    store.effects.record_work(work(bits.len() / 8));
+    Ok((count as i64).into())
 }
 
 /// `BITPOS key 0|1 [start [end [BYTE|BIT]]]`
@@ -82,12 +89,16 @@ pub(crate) fn bitpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     ensure(matches!(bit, 0 | 1), "ERR The bit argument must be 1 or 0.")?;
     let ends = ends(&request.args[3..])?;
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Integer(-bit)) };
-    let (bits, bytes) = cut(store.keyspace.entry(at).string()?, ends, if bit == 0 { 0xff } else { 0 });
-    store.effects.record_work(work(bits.len()));
-    let found = bytes
-        .zip(bits.start / 8..)
-        .find(|(byte, _)| *byte != 0)
-        .map(|(byte, at)| at * 8 + byte.leading_zeros() as usize);
+    let flip = if bit == 0 { 0xff } else { 0 };
+    let Span { bits, first, last, middle } = span(store.keyspace.entry(at).string()?, ends, flip);
+    store.effects.record_work(work(bits.len() / 8));
+    let (offset, byte) = if first == 0 {
+        let skipped = count_leading(middle, flip);
+        (1 + skipped, middle.get(skipped).map_or(last, |byte| byte ^ flip))
+    } else {
+        (0, first)
+    };
+    let found = (byte != 0).then(|| (bits.start / 8 + offset) * 8 + byte.leading_zeros() as usize);
     // Without an end, zeros follow the string.
     let behind = (bit == 0 && request.args.len() < 5 && !bits.is_empty()).then_some(bits.end);
     Ok(found.or(behind).map_or(-1, length).into())
@@ -97,8 +108,17 @@ pub(crate) fn bitpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
 fn combine(result: &mut Vec<u8>, other: &[u8], operation: impl Fn(u8, u8) -> u8) {
     result.resize(result.len().max(other.len()), 0);
     let (shared, rest) = result.split_at_mut(other.len());
-    shared.iter_mut().zip(other).for_each(|(byte, other)| *byte = operation(*byte, *other));
-    rest.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+    vectorized(
+        #[inline(always)]
+        || {
+            for (byte, other) in shared.iter_mut().zip(other) {
+                *byte = operation(*byte, *other);
+            }
+            for byte in rest {
+                *byte = operation(*byte, 0);
+            }
+        },
+    );
 }
 
 /// Combines the strings of one or more keys.
@@ -133,10 +153,15 @@ fn exactly_one(store: &mut Store<'_>, keys: &[&[u8]]) -> Result<Vec<u8>, Command
         let string = read_string(store, store.key(key))?;
         once.resize(once.len().max(string.len()), 0);
         seen.resize(once.len(), 0);
-        for ((once, seen), byte) in once.iter_mut().zip(&mut seen).zip(string) {
-            *once = *once & !byte | byte & !*seen;
-            *seen |= byte;
-        }
+        vectorized(
+            #[inline(always)]
+            || {
+                for ((once, seen), byte) in once.iter_mut().zip(&mut seen).zip(string) {
+                    *once = *once & !byte | byte & !*seen;
+                    *seen |= byte;
+                }
+            },
+        );
     }
     Ok(once)
 }

@@ -176,15 +176,8 @@ impl CollectionWriter {
         if from == HashPosition::START && count == usize::MAX {
             fields.iter().filter(is_unchanged).for_each(|field| self.write_field(field, out));
         } else {
-            let (page, next) = fields.page(from, count);
-            // A collection that has shrunk to a leaf returns all of its fields.
-            let is_leaf = matches!(fields, Fields::Leaf(_));
-            let is_unwritten =
-                |(name, _): &Pair<'_>| !is_leaf || HashPosition::of_hash(hasher.hash(name)) >= from;
-            page.into_iter()
-                .filter(is_unwritten)
-                .filter(is_unchanged)
-                .for_each(|field| self.write_field(field, out));
+            let (page, next) = fields.page(from, count, hasher);
+            page.into_iter().filter(is_unchanged).for_each(|field| self.write_field(field, out));
             if let Some(next) = next {
                 return Unwritten::From(next);
             }

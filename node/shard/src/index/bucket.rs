@@ -4,14 +4,16 @@
 //!   one cache line:   12 tags of one byte | the reach | 3 unused bytes | 12 places of 4 bytes
 //! ```
 //! A tag of 0 marks a free way. Other tags are bits of the hash, so that a lookup reads a record only if it is most likely the
-//! right one. All tags are compared at once.
+//! right one. All tags are compared at once. They are the bits after those that the whole segment shares, so they also tell a scan
+//! which entries come next.
 //!
 //! Only the owner of the index writes to a bucket. Its words are atomic because other threads read them, as a hint for
 //! [prefetching](crate::prefetch_directory).
 
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
-use crate::machine::match_mask;
+use crate::machine::{match_mask, range_mask};
 
 /// The number of places in a bucket.
 pub(super) const WAYS: usize = 12;
@@ -19,10 +21,10 @@ pub(super) const WAYS: usize = 12;
 /// The byte of the head that holds the reach.
 const REACH: usize = WAYS;
 
-/// Returns the tag of an entry whose key has this hash.
+/// Returns the tag of an entry whose key has this hash, in a segment of this depth.
 #[inline]
-pub(super) fn tag_of(hash: u64) -> u8 {
-    (hash as u8).max(1)
+pub(crate) fn tag_of(hash: u64, depth: u32) -> u8 {
+    ((hash << depth >> 56) as u8).max(1)
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +85,12 @@ impl Bucket {
         Ways(match_mask(self.head(), tag) & ((1 << WAYS) - 1))
     }
 
+    /// Returns the ways whose tags are in this range.
+    #[inline]
+    pub(super) fn within(&self, tags: RangeInclusive<u8>) -> Ways {
+        Ways(range_mask(self.head(), tags) & ((1 << WAYS) - 1))
+    }
+
     /// Returns the ways that are not free.
     #[inline]
     pub(super) fn taken(&self) -> Ways {
@@ -98,6 +106,13 @@ impl Bucket {
     /// Records that an entry of this bucket is stored `step` buckets further on. `step` is at most 255.
     pub(super) fn reach_to(&self, step: usize) {
         self.set_head_byte(REACH, self.head_byte(REACH).max(step as u8));
+    }
+
+    /// Returns the tag of each way.
+    #[inline]
+    pub(super) fn tags(&self) -> [u8; WAYS] {
+        let [low, high] = self.head().map(u64::to_le_bytes);
+        std::array::from_fn(|way| if way < 8 { low[way] } else { high[way - 8] })
     }
 
     pub(super) fn is_taken(&self, way: usize) -> bool {

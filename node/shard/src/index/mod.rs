@@ -22,6 +22,7 @@ use thin_vec::ThinVec;
 
 use crate::hashing::HashPosition;
 use crate::machine::prefetch_middle_of;
+pub(crate) use bucket::tag_of;
 pub(crate) use segment::Buckets;
 use segment::{MERGE_MAX, SEGMENT_SLOTS, Segment};
 
@@ -43,10 +44,9 @@ impl<F: Fn(u32) -> u64> Keys for F {
     }
 }
 
-/// Handles in hash order from where a walk began, and where the next one is to begin.
+/// The handles from where a walk began, and where the next one is to begin.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct IndexPage {
-    /// In hash order.
     pub(crate) handles: Vec<u32>,
     /// `None`: the walk has reached the end.
     pub(crate) next: Option<HashPosition>,
@@ -166,6 +166,11 @@ impl Index {
     /// Returns the buckets of the hashes whose top [`Index::depth`] bits are `prefix`.
     pub(crate) fn buckets(&self, prefix: usize) -> &Buckets {
         self.segments[self.directory[prefix] as usize].buckets()
+    }
+
+    /// Returns the depth of the segment for a hash prefix.
+    pub(crate) fn segment_depth(&self, prefix: usize) -> u32 {
+        self.segments[self.directory[prefix] as usize].depth()
     }
 
     /// Returns the number of the segment for a hash prefix.
@@ -352,33 +357,35 @@ impl Index {
         }
     }
 
-    /// At least `limit` handles (fewer at the end) in hash order from a position on; more than `limit` only when
-    /// entries share a position. A `limit` of 0 counts as 1, so that a walk always gets on.
-    pub(crate) fn page(&self, from: HashPosition, limit: usize, keys: &impl Keys) -> IndexPage {
-        let mut handles = Vec::new();
-        let mut start = from.first_hash();
-        loop {
+    /// Returns the handles between a position and the next one, in no particular order. There are at least `limit` of them,
+    /// unless the index ends, and usually at most a few more. A `limit` of 0 counts as 1, so that a walk always advances.
+    ///
+    /// The tags select the handles, so no key is read, unless `from` is not a position that this method has returned.
+    pub(crate) fn scan(&self, from: HashPosition, limit: usize, keys: &impl Keys) -> IndexPage {
+        let limit = limit.max(1);
+        let mut handles = Vec::with_capacity(limit.min(self.len) + 8);
+        let mut next = Some(from.first_hash());
+        while let Some(start) = next.filter(|_| handles.len() < limit) {
             let segment = &self.segments[self.segment_at(start)];
-            let with_hash = segment.handles().map(|handle| (keys.hash(handle), handle));
-            let mut found: Vec<(u64, u32)> = with_hash.filter(|(hash, _)| *hash >= start).collect();
-            found.sort_unstable();
-            let mut last = None;
-            for (hash, handle) in found {
-                let position = HashPosition::of_hash(hash).floor();
-                if handles.len() >= limit.max(1) && last != Some(position) {
-                    return IndexPage { handles, next: Some(position) };
-                }
-                handles.push(handle);
-                last = Some(position);
-            }
-            let Some(next) = self.after_segment(start) else {
-                return IndexPage { handles, next: None };
-            };
-            if handles.len() >= limit.max(1) {
-                return IndexPage { handles, next: Some(HashPosition::of_hash(next)) };
-            }
-            start = next;
+            let end = segment.collect_from(start, limit - handles.len(), keys, &mut handles);
+            next = end.or_else(|| self.after_segment(start));
         }
+        // A tag ends within the top 32 bits of a hash, so a cursor can name the position.
+        IndexPage { handles, next: next.map(HashPosition::of_hash) }
+    }
+
+    /// Like [`Index::scan`], but in hash order, and with more than `limit` handles only if entries share a position.
+    pub(crate) fn page(&self, from: HashPosition, limit: usize, keys: &impl Keys) -> IndexPage {
+        let IndexPage { handles, mut next } = self.scan(from, limit, keys);
+        let mut found: Vec<(u64, u32)> =
+            handles.into_iter().map(|handle| (keys.hash(handle), handle)).collect();
+        found.sort_unstable();
+        let position = |at: usize| HashPosition::of_hash(found[at].0).floor();
+        if let Some(end) = (limit.max(1)..found.len()).find(|at| position(*at) != position(at - 1)) {
+            next = Some(position(end));
+            found.truncate(end);
+        }
+        IndexPage { handles: found.into_iter().map(|(_, handle)| handle).collect(), next }
     }
 
     /// The smallest hash beyond the segment of `hash`; `None` at the end. A multiple of 2^40, so it begins a

@@ -51,10 +51,16 @@ impl Buckets {
         if at < self.0.len() { at } else { at - self.0.len() }
     }
 
-    /// Passes the bucket, way and place of each entry that has the tag of `hash` to `take`, and returns its first result.
+    /// Passes the bucket, way and place of each entry near the bucket of `hash` that has this tag to `take`, and returns its first
+    /// result.
     #[inline(always)]
-    fn search<R>(&self, hash: u64, mut take: impl FnMut((usize, usize), u32) -> Option<R>) -> Option<R> {
-        let (mut at, tag) = (self.home(hash), tag_of(hash));
+    fn search<R>(
+        &self,
+        hash: u64,
+        tag: u8,
+        mut take: impl FnMut((usize, usize), u32) -> Option<R>,
+    ) -> Option<R> {
+        let mut at = self.home(hash);
         let mut bucket = self.0.get(at)?;
         let mut further = bucket.reach();
         loop {
@@ -69,10 +75,10 @@ impl Buckets {
         }
     }
 
-    /// Returns the place that most likely belongs to the key with this hash.
+    /// Returns the place that most likely belongs to the key with this hash and this tag.
     #[inline]
-    pub(crate) fn likely_place(&self, hash: u64) -> Option<u32> {
-        self.search(hash, |_, place| Some(place))
+    pub(crate) fn likely_place(&self, hash: u64, tag: u8) -> Option<u32> {
+        self.search(hash, tag, |_, place| Some(place))
     }
 
     /// Prefetches the bucket in which a search for `hash` starts.
@@ -135,7 +141,8 @@ impl Segment {
     }
 
     fn locate(&self, hash: u64, place: u32) -> Option<(usize, usize)> {
-        self.buckets.search(hash, |located, found| (found == place).then_some(located))
+        self.buckets
+            .search(hash, tag_of(hash, self.depth), |located, found| (found == place).then_some(located))
     }
 
     /// What `take` makes of the first place with this hash that it accepts.
@@ -143,6 +150,7 @@ impl Segment {
     pub(crate) fn find_map<R>(&self, hash: u64, mut take: impl FnMut(u32) -> Option<R>) -> Option<R> {
         self.buckets.search(
             hash,
+            tag_of(hash, self.depth),
             #[inline(always)]
             |_, place| take(place),
         )
@@ -176,7 +184,7 @@ impl Segment {
         for step in 0..self.buckets.0.len().min(reach + 1) {
             let at = self.buckets.after(home, step);
             if let Some(way) = self.buckets.0[at].with(0).next() {
-                self.buckets.0[at].put(way, tag_of(hash), place);
+                self.buckets.0[at].put(way, tag_of(hash, self.depth), place);
                 self.buckets.0[home].reach_to(step);
                 return true;
             }
@@ -205,6 +213,56 @@ impl Segment {
     /// Every place, in no order.
     pub(crate) fn handles(&self) -> impl Iterator<Item = u32> + '_ {
         self.buckets.0.iter().flat_map(|bucket| bucket.taken().map(|way| bucket.place(way)))
+    }
+
+    /// Adds to `out` the places whose hashes lie in a range that begins at `start`, which must belong to this segment, and
+    /// prefetches them. The range is just long enough to hold `count` places. Returns its end, or `None` if no place follows it.
+    pub(super) fn collect_from(
+        &self,
+        start: u64,
+        count: usize,
+        keys: &impl Keys,
+        out: &mut Vec<u32>,
+    ) -> Option<u64> {
+        let first_tag = tag_of(start, self.depth);
+        let mut counts = [0; 256];
+        for bucket in self.buckets.0.iter() {
+            bucket.tags().into_iter().for_each(|tag| counts[usize::from(tag)] += 1);
+        }
+        // Only hashes tell which places of the first tag are in the range, unless the range begins with that tag.
+        let splits_tag = start != self.first_hash(start, first_tag);
+        let is_in_range = |tag: u8, place: u32| tag != first_tag || !splits_tag || keys.hash(place) >= start;
+        if splits_tag {
+            let places =
+                self.buckets.0.iter().flat_map(|bucket| bucket.with(first_tag).map(|way| bucket.place(way)));
+            counts[usize::from(first_tag)] = places.filter(|place| is_in_range(first_tag, *place)).count();
+        }
+        let mut total = 0;
+        let is_beyond = |tag: &u8| {
+            let has_enough = total >= count;
+            total += counts[usize::from(*tag)];
+            has_enough && counts[usize::from(*tag)] > 0
+        };
+        let end_tag = (first_tag..=u8::MAX).find(is_beyond);
+        let last_tag = end_tag.map_or(u8::MAX, |tag| tag - 1);
+        for bucket in self.buckets.0.iter() {
+            let tags = bucket.tags();
+            for way in bucket.within(first_tag..=last_tag) {
+                let place = bucket.place(way);
+                if is_in_range(tags[way], place) {
+                    keys.prefetch(place);
+                    out.push(place);
+                }
+            }
+        }
+        end_tag.map(|tag| self.first_hash(start, tag))
+    }
+
+    /// Returns the smallest hash that has this tag, given any hash of this segment.
+    fn first_hash(&self, any_hash: u64, tag: u8) -> u64 {
+        // The tag 1 also stands for the bits 0.
+        let bits = if tag == 1 { 0 } else { u64::from(tag) };
+        any_hash & !(u64::MAX >> self.depth) | bits << (56 - self.depth)
     }
 
     /// How many places there are, taken or not.

@@ -171,6 +171,32 @@ fn a_walk_is_in_hash_order_whatever_the_page_size() {
 }
 
 #[test]
+fn a_scan_returns_the_range_between_its_positions_and_reads_no_key() {
+    let mut indexed = Indexed::default();
+    for word in 0..5000 {
+        indexed.insert(mix64(word));
+    }
+    for limit in [0, 1, 10, 1000, usize::MAX] {
+        let mut from = Some(HashPosition::START);
+        while let Some(start) = from {
+            let mut page = indexed.index.scan(start, limit, &|_| panic!("a key was read"));
+            let is_in_page = |hash: u64| {
+                let position = HashPosition::of_hash(hash);
+                position >= start && page.next.is_none_or(|end| position < end)
+            };
+            let expected = indexed.hashes.iter().filter(|(_, hash)| is_in_page(**hash));
+            let expected: Vec<u32> = expected.map(|(handle, _)| *handle).collect();
+            page.handles.sort_unstable();
+            assert_eq!(page.handles, expected);
+            assert!(page.handles.len() >= limit || page.next.is_none());
+            assert!(page.handles.len() < limit.saturating_add(16));
+            assert!(page.next.is_none_or(|next| next == next.floor()));
+            from = page.next;
+        }
+    }
+}
+
+#[test]
 fn entries_of_one_position_come_together() {
     let mut indexed = Indexed::default();
     let handles: Vec<u32> = (0..50).map(|low| indexed.insert(0x1234_0000_0000_0000 | low)).collect();

@@ -54,7 +54,11 @@ impl Databases {
 impl Keyspace {
     /// Returns the number of keys in a database, including expired keys that have not been removed yet.
     pub(crate) fn len_of(&self, database: Database) -> usize {
-        self.database_stats()[usize::from(database.number())].keys as usize
+        match (&self.databases.0, database == Database::FIRST) {
+            (None, true) => self.len(),
+            (None, false) => 0,
+            (Some(_), _) => self.database_stats()[usize::from(database.number())].keys as usize,
+        }
     }
 
     fn database_stats(&self) -> [DatabaseStats; Database::COUNT] {

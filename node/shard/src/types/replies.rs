@@ -84,7 +84,7 @@ pub(super) fn scan<const N: usize>(
     let ScanOptions { pattern, count, type_name: None } = ScanOptions::read(&options)? else {
         return Err(CommandError::Syntax);
     };
-    let (page, next) = store.walk_fields(request.key(), kind, count)?.page(from, count);
+    let (page, next) = store.walk_fields(request.key(), kind, count)?.scan(from, count);
     let found = page
         .into_iter()
         .filter(|(name, _)| pattern.as_ref().is_none_or(|pattern| key_matches(pattern, name)));
