@@ -2,6 +2,7 @@
 //!
 //! Replies describe the topology that was last applied on this node, which is also the one that routes requests.
 
+use super::keyspace::AllKeys;
 use super::{Request, cluster_nodes, verbatim};
 use crate::clients::session::ListenerKind;
 use crate::error::Error;
@@ -170,7 +171,7 @@ pub(super) async fn run_in_slot(request: &Request<'_>) -> Result<Reply, Error> {
     if is_count {
         let slot = slot.ok_or(Error::InvalidSlot)?;
         let reply =
-            request.execute_on_partition(partition(slot), KeyspaceCommand::CountKeysInSlot(slot)).await?;
+            AllKeys::new(request).execute(partition(slot), &KeyspaceCommand::CountKeysInSlot(slot)).await?;
         let Some(KeyspaceReply::Count(count)) = reply else { return Ok(Reply::Integer(0)) };
         return Ok(Reply::Integer(count as i64));
     }
@@ -179,7 +180,7 @@ pub(super) async fn run_in_slot(request: &Request<'_>) -> Result<Reply, Error> {
         return Err(Error::InvalidSlotOrCount);
     };
     let reply =
-        request.execute_on_partition(partition(slot), KeyspaceCommand::KeysInSlot { slot, limit }).await?;
+        AllKeys::new(request).execute(partition(slot), &KeyspaceCommand::KeysInSlot { slot, limit }).await?;
     let keys: Vec<Bytes> = if let Some(KeyspaceReply::Keys(keys)) = reply { keys } else { Vec::new() };
     Ok(Reply::Array(keys.into_iter().map(Reply::Bulk).collect()))
 }

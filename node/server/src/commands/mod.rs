@@ -39,7 +39,7 @@ pub(super) mod wait;
 use crate::{Server, clients::session::Session, error::Error};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use predis_engine::{KeyspaceCommand, KeyspaceReply, Rejection};
+use predis_engine::Rejection;
 use predis_resp::{CommandId, CommandSpec, Reply, find, help_reply};
 use predis_types::{PartitionId, Slot};
 use std::sync::Arc;
@@ -57,18 +57,6 @@ pub(super) struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// Returns, in ascending order, the partitions that this node is the primary of and that can hold keys of the
-    /// client's tenant. The result follows the topology that was last applied on this node.
-    fn primary_partitions(&self) -> Vec<PartitionId> {
-        let this_node = Some(self.server.context.node());
-        let topology = self.server.context.topology.load();
-        let colocated = self.session.colocated_partition();
-        let is_primary =
-            |id: &PartitionId| topology.owner(*id).is_some_and(|owner| owner.primary == this_node);
-        let may_have_keys = |id: &PartitionId| colocated.is_none_or(|colocated| colocated == *id);
-        topology.partitions.iter().filter(|id| may_have_keys(id) && is_primary(id)).collect()
-    }
-
     /// Rejects the command with `NOPERM` unless the user has cluster scope. Commands call this before they read or
     /// change anything that tenants share.
     fn require_cluster_scope(&self) -> Result<(), Error> {
@@ -95,26 +83,6 @@ impl Request<'_> {
         let topology = self.server.context.topology.load();
         let slot = Slot::new(topology.partitions.slots_of(partition).start);
         slot.map_or(Error::NotServed, |slot| Error::from_rejection(rejection, slot, partition, &topology))
-    }
-
-    /// Executes a keyspace command on one partition. Returns `None` if the partition has moved to another node.
-    async fn execute_on_partition(
-        &self,
-        partition: PartitionId,
-        command: KeyspaceCommand,
-    ) -> Result<Option<KeyspaceReply>, Error> {
-        match self
-            .server
-            .context
-            .engine
-            .executor
-            .execute_on_keyspace(self.session.caller(), partition, command)
-            .await
-        {
-            Ok(reply) => Ok(Some(reply)),
-            Err(Rejection::Moved(_)) => Ok(None),
-            Err(rejection) => Err(self.partition_error(rejection, partition)),
-        }
     }
 }
 

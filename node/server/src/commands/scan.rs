@@ -1,12 +1,12 @@
-//! SCAN over the partitions that this node is the primary of.
+//! SCAN, over the [same partitions](super::keyspace) as the other commands on all keys.
 //!
 //! A cursor combines a partition with a position in that partition's hash order. Every partition starts at position 0,
 //! so the only cursor that looks like the final cursor 0 is the start of partition 0, where a scan begins anyway.
 //!
-//! A position means the same on every node, so a cursor stays valid when a primary changes. Partitions that have moved
-//! to another node are skipped.
+//! A position means the same on every node, so a cursor stays valid when a primary changes. At the cluster port,
+//! partitions that have moved to another node are skipped.
 
-use super::Request;
+use super::{Request, keyspace::AllKeys};
 use crate::error::Error;
 use bytes::Bytes;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
@@ -27,7 +27,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         Ok(options) => options,
         Err(error) => return Ok(error),
     };
-    let (keys, next) = scan_page(request, cursor, &options).await?;
+    let (keys, next) = scan_page(&AllKeys::new(request), cursor, &options).await?;
     let next = next.map_or(0, ScanCursor::number);
     Ok(Reply::Array(vec![
         Reply::bulk(next.to_string()),
@@ -43,12 +43,12 @@ pub(super) fn limit_count(options: ScanOptions) -> ScanOptions {
 /// Scans from `cursor` until about `options.count` keys have been examined. Returns the matching keys and the next
 /// cursor, which is `None` when the scan is complete.
 async fn scan_page(
-    request: &Request<'_>,
+    all: &AllKeys<'_>,
     mut cursor: ScanCursor,
     options: &ScanOptions,
 ) -> Result<(Vec<Bytes>, Option<ScanCursor>), Error> {
     let first = cursor.partition;
-    let mut partitions = request.primary_partitions().into_iter().skip_while(|id| *id < first);
+    let mut partitions = all.partitions().into_iter().skip_while(|id| *id < first);
     let mut keys = Vec::new();
     let mut remaining = options.count;
     for visited in 0.. {
@@ -63,7 +63,7 @@ async fn scan_page(
                 return Ok((keys, Some(resume_at)));
             }
             let count = remaining.min(MAX_KEYS_PER_LOCK);
-            let (found, next) = match scan_partition(request, partition, position, count, options).await {
+            let (found, next) = match scan_partition(all, partition, position, count, options).await {
                 Ok(page) => page,
                 // The partition is in a switchover. Return a cursor that resumes here, unless that cursor is 0, which
                 // the client would take for the end of the scan.
@@ -83,14 +83,14 @@ async fn scan_page(
 /// Examines `count` keys of one partition. Returns the matching keys and the next position, which is `None` at the end
 /// of the partition or if the partition has moved to another node.
 async fn scan_partition(
-    request: &Request<'_>,
+    all: &AllKeys<'_>,
     partition: PartitionId,
     from: HashPosition,
     count: usize,
     options: &ScanOptions,
 ) -> Result<(Vec<Bytes>, Option<HashPosition>), Error> {
     let options = ScanOptions { count, ..options.clone() };
-    match request.execute_on_partition(partition, KeyspaceCommand::Scan { from, options }).await? {
+    match all.execute(partition, &KeyspaceCommand::Scan { from, options }).await? {
         Some(KeyspaceReply::Page(page)) => Ok((page.keys, page.next)),
         _ => Ok((Vec::new(), None)),
     }

@@ -26,9 +26,9 @@ pub(crate) enum Plan {
     /// A command that runs on a partition and may have to wait first, because it blocks or runs a script. It may have no keys.
     /// A batch takes only the scripts among these that have keys and are cached.
     Unbatched(&'static CommandSpec, Option<Slot>),
-    /// A command that this node executes without locking a particular partition, such as PING or INFO.
+    /// A command that this node executes without locking a particular partition, such as PING, INFO or DBSIZE.
     Node(&'static CommandSpec),
-    /// A command that the proxy splits across several nodes, such as MGET or DBSIZE.
+    /// A command that the proxy splits across several nodes, such as MGET.
     FanOut(&'static CommandSpec),
     /// A command or a script whose keys are in several slots, and which the proxy executes under locks.
     AcrossSlots(&'static CommandSpec),
@@ -214,12 +214,11 @@ pub(crate) fn over_quota(
 }
 
 /// Returns true if the proxy may split a command across partitions. These are the multi-key commands that Redis Cluster clients
-/// also split, and the commands on all keys.
+/// also split. It also forwards the commands on all keys of one partition.
 fn fans_out<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> bool {
     use CommandId::*;
     let id = spec.id;
     spec.is_splittable(args)
-        || matches!(id, Dbsize | Flushall | Flushdb | Keys | Randomkey | Scan)
         || matches!(
             id,
             PartitionFlush
@@ -307,12 +306,12 @@ mod tests {
         let writer = identity(Role::ReadWrite, Spread);
         let gathered =
             |line| matches!(plan(ListenerKind::Proxy, Some(&writer), &words(line)), Plan::FanOut(_));
-        for line in ["mget a b", "mset a 1 b 2", "del a b", "dbsize", "scan 0", "flushall", "partition len 1"]
-        {
+        for line in ["mget a b", "mset a 1 b 2", "del a b", "partition len 1"] {
             assert!(gathered(line), "{line}");
         }
         assert!(gathered("msetex 2 a 1 b 2 ex 9") && !gathered("msetex 2 a 1 b 2 nx"));
-        for line in ["mget {a}1 {a}2", "get a", "ping", "msetnx a 1 b 2", "rename a b", "client id"] {
+        for line in ["mget {a}1 {a}2", "get a", "ping", "msetnx a 1 b 2", "rename a b", "client id", "dbsize"]
+        {
             assert!(!gathered(line), "{line}");
         }
         let reader = identity(Role::ReadOnly, Spread);

@@ -1,4 +1,4 @@
-//! Commands that the proxy splits across nodes, such as MGET or DBSIZE.
+//! Commands that the proxy splits across nodes, such as MGET.
 
 use super::{
     MeasuredCommands,
@@ -6,11 +6,7 @@ use super::{
     record_forwarded,
     upstream::with_trace,
 };
-use crate::{
-    commands::{Request, search::drop_indexes_after_flush},
-    connection::Connection,
-    error::Error,
-};
+use crate::{connection::Connection, error::Error};
 use predis_engine::OwnedCommand;
 use predis_resp::Reply;
 use std::{io, pin::pin, slice};
@@ -47,10 +43,5 @@ async fn execute(connection: &mut Connection, command: &OwnedCommand) -> Result<
     };
     record_forwarded(server, session.id, command, session.tracked_reader());
     measured.finish(slice::from_ref(&reply));
-    if !reply.is_error()
-        && let Err(error) = drop_indexes_after_flush(&Request { server, session, spec, args }).await
-    {
-        return Ok(error.into());
-    }
     Ok(spec.shape_for(args, reply, session.protocol()))
 }

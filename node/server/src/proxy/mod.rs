@@ -14,6 +14,7 @@ mod fan_out;
 mod forward;
 mod local_reads;
 mod miss_costs;
+mod partitions;
 mod replies;
 mod upstream;
 
@@ -23,6 +24,7 @@ pub(crate) use fan_out::fan_out;
 pub(crate) use forward::{Forwarder, NodeRun};
 pub(crate) use local_reads::{is_primary_near, is_replica_read, reads_own_replica};
 pub(crate) use miss_costs::{MeasuredCommands, receive_rebuilds};
+pub(crate) use partitions::forward_to_partition;
 pub(crate) use replies::{invalidate_reads, record_forwarded};
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 

@@ -297,13 +297,13 @@ fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Resu
         _ if connection.transaction.is_from_redis_sentinel() => Err(Error::NotQueued),
         Plan::Transaction(spec) if spec.id == CommandId::Unwatch => Ok(Keys::None),
         Plan::Node(spec) if is_queueable_on_node(spec, args.len()) => Ok(Keys::None),
-        Plan::Node(spec) | Plan::FanOut(spec) if !spec.has_keys() && runs_in_partition(connection, spec) => {
-            Ok(Keys::None)
-        }
+        Plan::Node(spec) if !spec.has_keys() && runs_in_partition(connection, spec) => Ok(Keys::None),
         Plan::Unbatched(_, None) => Ok(Keys::None),
         Plan::FanOut(spec) if spec.has_keys() => ensure_may_coordinate(connection).map(|()| Keys::Splittable),
-        Plan::FanOut(spec)
-            if KeyspaceCommand::is_on_all_keys(spec.id) && connection.session.may_cross_slots() =>
+        Plan::Node(spec)
+            if KeyspaceCommand::is_on_all_keys(spec.id)
+                && connection.session.listener == ListenerKind::Proxy
+                && connection.session.may_cross_slots() =>
         {
             Ok(Keys::AcrossSlots)
         }

@@ -122,7 +122,7 @@ pub(super) fn list(request: &Request<'_>) -> Reply {
 
 /// Drops the client's indexes if the request was a FLUSHALL, or a FLUSHDB of their database. Redis does that too, and test
 /// suites rely on it when they create their indexes again.
-pub(crate) async fn drop_indexes_after_flush(request: &Request<'_>) -> Result<(), Error> {
+pub(in crate::commands) async fn drop_indexes_after_flush(request: &Request<'_>) -> Result<(), Error> {
     let is_flush = request.spec.id == CommandId::Flushall
         || request.spec.id == CommandId::Flushdb && request.session.database() == Database::FIRST;
     let tenant = request.session.tenant();

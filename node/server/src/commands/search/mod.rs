@@ -12,7 +12,7 @@ mod definitions;
 mod participant;
 
 pub(crate) use cursors::Cursors;
-pub(crate) use definitions::drop_indexes_after_flush;
+pub(super) use definitions::drop_indexes_after_flush;
 
 use super::Request;
 use crate::access::NoPermission;
