@@ -1,6 +1,8 @@
 //! The command line.
 
-use crate::{deployments::Layout, everyday, hits, overhead, servers::Kind, trace::ValueSizes, workloads};
+use crate::{
+    deployments::Layout, everyday, hits, overhead, servers::Kind, sweep, trace::ValueSizes, workloads,
+};
 use std::path::PathBuf;
 
 /// Returns the text of `--help`.
@@ -17,7 +19,7 @@ Usage: cargo run --release -p predis-versus [-- OPTION...]
 
 Options:
   --only TABLE,...      The tables to measure, or `all` [default: cpu,overhead,hits]
-  --rows ROW,...        The rows of cpu, setups, everyday, overhead and hits. `get` selects every row that begins with `get-`
+  --rows ROW,...        The rows of the tables that name theirs below. `get` selects every row that begins with `get-`
   --servers NAME,...    Any of predis, redis, valkey and memcached [default: all that are found]
   --trace FILE          A trace for the table `hits`, in a format that `predis replay` reads. May be repeated
   --value-size MIN-MAX  The range of value sizes in bytes, or one size, for traces without sizes [default: 4096-12288]
@@ -37,6 +39,10 @@ Tables:
   overhead     Memory per key, per blocked client and beyond a full budget. Rows:
                {}
   hits         Hit ratio at equal resident memory. Rows: {}
+  commands     CPU time of every command on keys, the worst first. Rows: COMMAND-small, COMMAND-medium, COMMAND-large
+  replicated   The same for writes, with two replicas. Rows: COMMAND-SIZE-replicated
+  shapes       Memory of every type, the worst first. Rows: TYPE-numbers-LENGTH, TYPE-text-LENGTH, where TYPE is hash, expiring,
+               list, set, zset, stream or json
   latency      Latency at a fixed rate
   memory       Memory per key after overwrites, and with a TTL
   connections  Memory per idle connection
@@ -48,6 +54,7 @@ Tables:
   placement    How evenly Predis places partitions, and how many a join or a leave moves
 
 Programs are found on the PATH, or named by REDIS_SERVER, VALKEY_SERVER, MEMCACHED, NUTCRACKER and REDIS_BENCHMARK.
+The tables commands, replicated and shapes give Redis the JSON module that REDIS_JSON_MODULE names.
 Predis is the newer of target/dist/predis and target/release/predis, or named by PREDIS.",
         rows(Table::Cpu),
         rows(Table::Setups),
@@ -65,6 +72,9 @@ pub(crate) enum Table {
     Everyday,
     Overhead,
     Hits,
+    Commands,
+    Replicated,
+    Shapes,
     Latency,
     Memory,
     Connections,
@@ -78,12 +88,15 @@ pub(crate) enum Table {
 
 impl Table {
     const DEFAULT: [Table; 3] = [Table::Cpu, Table::Overhead, Table::Hits];
-    const ALL: [Table; 14] = [
+    const ALL: [Table; 17] = [
         Table::Cpu,
         Table::Setups,
         Table::Everyday,
         Table::Overhead,
         Table::Hits,
+        Table::Commands,
+        Table::Replicated,
+        Table::Shapes,
         Table::Latency,
         Table::Memory,
         Table::Connections,
@@ -103,6 +116,9 @@ impl Table {
             Table::Everyday => "everyday",
             Table::Overhead => "overhead",
             Table::Hits => "hits",
+            Table::Commands => "commands",
+            Table::Replicated => "replicated",
+            Table::Shapes => "shapes",
             Table::Latency => "latency",
             Table::Memory => "memory",
             Table::Connections => "connections",
@@ -123,6 +139,9 @@ impl Table {
             Table::Everyday => everyday::LOADS.iter().map(|load| load.name.to_owned()).collect(),
             Table::Overhead => overhead::ROWS.map(overhead::Row::name).to_vec(),
             Table::Hits => hits::BUDGETS_MIB.map(hits::row_name).to_vec(),
+            Table::Commands => sweep::commands::row_names(Layout::Standalone),
+            Table::Replicated => sweep::commands::row_names(Layout::Replicas),
+            Table::Shapes => sweep::shapes::row_names(),
             _ => Vec::new(),
         }
     }
@@ -204,9 +223,7 @@ impl Arguments {
         let known: Vec<String> = self.tables.iter().flat_map(|table| table.rows()).collect();
         for pattern in &self.rows {
             if known.is_empty() {
-                return Err(
-                    "--rows applies only to the tables cpu, setups, everyday, overhead and hits".to_owned()
-                );
+                return Err("--rows applies only to the tables whose rows --help names".to_owned());
             }
             if !known.iter().any(|row| names_row(pattern, row)) {
                 return Err(format!("--rows {pattern}: must be one of {}", known.join(", ")));

@@ -32,6 +32,11 @@ impl Client {
         self.pending += 1;
     }
 
+    /// Returns the number of commands in the pipeline.
+    pub(crate) fn pending(&self) -> usize {
+        self.pending
+    }
+
     /// Sends the pipeline, and returns its replies. Fails if one of them is an error.
     pub(crate) fn flush(&mut self) -> anyhow::Result<Vec<Reply>> {
         stop::check()?;
@@ -52,6 +57,12 @@ impl Client {
     pub(crate) fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> anyhow::Result<Reply> {
         self.queue(args);
         self.flush()?.pop().context("there is no reply")
+    }
+
+    /// Returns true if the server knows a command.
+    pub(crate) fn has_command(&mut self, name: &str) -> anyhow::Result<bool> {
+        let reply = self.call(&["COMMAND", "INFO", name])?;
+        Ok(matches!(reply, Reply::Array(found) if matches!(found[..], [Reply::Array(_)])))
     }
 
     /// Returns a number from the section of INFO.

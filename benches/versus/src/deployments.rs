@@ -97,6 +97,11 @@ impl Deployment {
         self.servers.iter().chain(&self.twemproxy).map(Server::cpu_us).sum()
     }
 
+    /// Returns the resident memory of all servers.
+    pub(crate) fn resident_bytes(&self) -> anyhow::Result<usize> {
+        self.servers.iter().map(Server::resident_bytes).sum()
+    }
+
     /// Returns the share of all reads so far that found their key.
     pub(crate) fn hit_ratio(&self) -> anyhow::Result<f64> {
         let total = |field| -> anyhow::Result<u64> {

@@ -29,12 +29,14 @@ mod requests;
 mod servers;
 mod setups;
 mod stop;
+mod sweep;
 mod threads;
 mod trace;
 mod workloads;
 
 use anyhow::{Context, bail, ensure};
 use arguments::{Arguments, Table};
+use deployments::Layout;
 use redis_benchmark::RedisBenchmark;
 use servers::{Kind, Setup};
 use std::{process::ExitCode, time::Instant};
@@ -108,6 +110,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Table::Everyday => everyday::measure(&setup, arguments)?,
             Table::Overhead => overhead::measure(&setup, arguments)?,
             Table::Hits => hits::at_equal_memory(&setup, arguments, &traces)?,
+            Table::Commands => sweep::commands::measure(&setup, arguments, Layout::Standalone)?,
+            Table::Replicated => sweep::commands::measure(&setup, arguments, Layout::Replicas)?,
+            Table::Shapes => sweep::shapes::measure(&setup, arguments)?,
             Table::Latency => latency::at_fixed_rate(&setup, arguments)?,
             Table::Memory => memory::per_key(&setup, arguments)?,
             Table::Connections => memory::per_connection(&setup, arguments)?,
