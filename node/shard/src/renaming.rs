@@ -13,20 +13,17 @@ use crate::types::Kind;
 use crate::value::Value;
 use crate::{Context, Shard};
 
-/// Fewer fields are set anew in less than a millisecond.
-const LEAST_FIELDS: usize = 1024;
-
 impl Store<'_> {
-    /// A key's fields, if they are so many.
-    fn many_fields(&self, key: Key<'_>) -> Option<(Kind, Fields<'_>, Option<u64>)> {
+    /// Returns a key's type, fields and expiry time, if the fields are stored in a table.
+    fn table_fields(&self, key: Key<'_>) -> Option<(Kind, Fields<'_>, Option<u64>)> {
         let (_, entry) = self.keyspace.seek(key.hash, key.bytes)?;
-        let table = entry.table().filter(|table| table.len() >= LEAST_FIELDS)?;
+        let table = entry.table()?;
         Some((entry.form().kind()?, Fields::Table(table), entry.expire_at_ms()))
     }
 
     /// Gives one key the collection and the expiry of another, if that is large; whether it is. The other is to be deleted next.
     pub(crate) fn hand_on(&mut self, from: Key<'_>, to: Key<'_>) -> bool {
-        let Some((kind, fields, expire_at_ms)) = self.many_fields(from) else { return false };
+        let Some((kind, fields, expire_at_ms)) = self.table_fields(from) else { return false };
         let (work, packed) = (fields.work(), fields.pack());
         let effect = Effect::Set { key: to.bytes, value: Value::Collection(kind, &packed[..]), expire_at_ms };
         if let Some(log) = self.effects.undo_log() {
@@ -62,7 +59,7 @@ impl Shard {
         self.with_store(cx, &mut Effects::new(), |store| {
             let keys = [from, to].map(|key| store.key(key));
             let is_held = from != to
-                && store.many_fields(keys[0]).is_some_and(|(held, fields, _)| {
+                && store.table_fields(keys[0]).is_some_and(|(held, fields, _)| {
                     let own = fields.iter().map(|(name, value)| (name, Some(value)));
                     (held, fields.len()) == (kind, Unpack(packed).count())
                         && store.digest(own) == store.digest(Unpack(packed))

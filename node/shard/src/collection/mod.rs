@@ -98,6 +98,15 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
         let count = Leaf(&whole).len() as i64;
         return (Edited::Leaf(whole), count);
     }
+    // A field takes two packed bytes at least, so shorter edits always fit into a leaf.
+    if before == 0
+        && order == Order::Arrival
+        && fields.0.len() > 2 * LEAF_FIELDS
+        && let Some(table) = Table::compact_at_once(fields.clone(), hasher)
+    {
+        let count = table.len() as i64;
+        return (Edited::Table(Box::new(table)), count);
+    }
     let mut draft = Draft::new(leaf, INLINE_BYTES);
     while let Some(field @ (name, value)) = fields.next() {
         let is_long = value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES);

@@ -57,6 +57,20 @@ impl Node {
         Node { len: leaf.len(), prefix, body: Body::Leaf(bytes.into()) }
     }
 
+    /// Creates a leaf from as many of the first fields as fit, and removes them from `pairs`. They must be sorted by name.
+    pub(super) fn take_leaf(pairs: &mut &[Pair<'_>]) -> Node {
+        // A leaf has a short head, and at most two bytes for each length.
+        let mut size_bytes = 8;
+        let fits = |(name, value): &&Pair<'_>| {
+            size_bytes += name.len() + value.len() + 4;
+            size_bytes <= LEAF_BYTES
+        };
+        let count = pairs.iter().take(LEAF_FIELDS).take_while(fits).count().max(1);
+        let (taken, rest) = pairs.split_at(count);
+        *pairs = rest;
+        Node::from_leaf(written(taken.iter().copied()), Order::Name)
+    }
+
     fn from_children(children: Vec<Node>) -> Node {
         let len = children.iter().map(Node::len).sum();
         Node { len, prefix: children[0].prefix, body: Body::Inner(children) }

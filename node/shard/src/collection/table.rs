@@ -9,7 +9,7 @@
 use predis_policy::{MissCost, Rank};
 use predis_types::packed::{Field, Unpack};
 
-use super::leaf::{Leaf, written};
+use super::leaf::Leaf;
 use super::order::{Order, Pair, Target, score};
 use super::tree::Tree;
 use super::{Fields, LEAF_FIELDS};
@@ -70,6 +70,32 @@ impl Table {
         Table { hashed: None, tree: Tree::default(), order, hasher, cost: 0 }
     }
 
+    /// Creates a compact table for a whole hash or set, without a search for each field. Returns `None` if the fields fit into
+    /// a leaf, need a hash index, or include a removal or a name twice.
+    pub(super) fn compact_at_once(fields: Unpack<'_>, hasher: KeyHasher) -> Option<Table> {
+        let mut pairs: Vec<Pair<'_>> = Vec::new();
+        let mut size_bytes = 0;
+        let mut table = Table::new(Order::Arrival, hasher);
+        for field @ (name, value) in fields {
+            let value = value?;
+            size_bytes += name.len() + value.len();
+            table.cost += cost::of_compact_field(name.len(), value.len());
+            pairs.push((name, value));
+            if is_long(field) || table.is_outgrown(pairs.len()) {
+                return None;
+            }
+        }
+        if pairs.len() <= LEAF_FIELDS && size_bytes <= INLINE_BYTES {
+            return None;
+        }
+        pairs.sort_unstable_by_key(|(name, _)| *name);
+        if pairs.windows(2).any(|two| same(two[0].0, two[1].0)) {
+            return None;
+        }
+        table.tree = Tree::from_sorted(&pairs);
+        Some(table)
+    }
+
     /// Creates a table with the fields of a small collection.
     pub(super) fn of(leaf: Leaf<'_>, order: Order, hasher: KeyHasher) -> Table {
         let mut table = Table::new(order, hasher);
@@ -77,7 +103,7 @@ impl Table {
         table.tree = if order == Order::Arrival {
             let mut pairs: Vec<Pair<'_>> = leaf.pairs().collect();
             pairs.sort_unstable();
-            Tree::from_leaf(Leaf(&written(pairs.iter().copied())), Order::Name)
+            Tree::from_sorted(&pairs)
         } else {
             Tree::from_leaf(leaf, order)
         };
@@ -193,9 +219,13 @@ impl Table {
         self.index_if_outgrown();
     }
 
+    /// Returns true if a compact table with this many fields needs a hash index.
+    fn is_outgrown(&self, len: usize) -> bool {
+        len > max_compact_fields(self.order) || self.cost > MAX_COMPACT_COST
+    }
+
     fn index_if_outgrown(&mut self) {
-        if self.is_compact() && (self.len() > max_compact_fields(self.order) || self.cost > MAX_COMPACT_COST)
-        {
+        if self.is_compact() && self.is_outgrown(self.len()) {
             self.build_index();
         }
     }

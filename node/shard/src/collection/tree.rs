@@ -28,6 +28,20 @@ impl Tree {
         Tree { first: Node::from_leaf(leaf.0[..leaf.size_bytes()].to_vec(), order), ..Tree::default() }
     }
 
+    /// Creates a tree with full leaves from fields that are sorted by name, with each name once.
+    pub(super) fn from_sorted(mut pairs: &[Pair<'_>]) -> Tree {
+        let mut tree = Tree::default();
+        while !pairs.is_empty() {
+            let leaf = Node::take_leaf(&mut pairs);
+            if tree.first.is_empty() {
+                tree.first = leaf;
+            } else {
+                tree.add_split(if tree.last.is_empty() { End::Front } else { End::Back }, leaf);
+            }
+        }
+        tree
+    }
+
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.first.len() + self.middle.len() + self.last.len()
@@ -187,6 +201,18 @@ mod tests {
             removes
         });
         assert_eq!(removed, expected);
+    }
+
+    #[test]
+    fn a_tree_of_sorted_fields_has_them_all() {
+        for (count, value_bytes) in [(0, 0), (1, 3_000), (129, 0), (500, 20), (300, 700)] {
+            let model: Model =
+                (0..count).map(|at: u32| (at.to_be_bytes().into(), vec![7; value_bytes])).collect();
+            let pairs: Vec<Pair<'_>> = model.iter().map(|(name, value)| (&name[..], &value[..])).collect();
+            let tree = Tree::from_sorted(&pairs);
+            assert_eq!(tree.len(), model.len());
+            verify(&tree, &model);
+        }
     }
 
     #[test]

@@ -5,9 +5,11 @@ use predis_types::packed::{Field, pack};
 
 use super::replies::{self, bulk};
 use super::{Kind, Type};
+use crate::arena::Place;
 use crate::collection::{self, Fields, MAX_FIELDS, Order};
-use crate::commands::{at_least, length, next, word};
+use crate::commands::{at_least, ensure, length, next, word};
 use crate::error::CommandError;
+use crate::keyspace::Keyspace;
 use crate::request::Request;
 use crate::responder::ReplyRef;
 use crate::store::Store;
@@ -24,6 +26,9 @@ const SET: Kind = Kind::SET;
 
 /// Up to so many integers come in order, as Redis has them.
 const SORTED_INTEGERS: usize = 512;
+
+/// The most [work](collection::work) of combining sets.
+pub(super) const MAX_WORK: usize = 3 * MAX_FIELDS;
 
 pub(super) const TOO_MANY: &str =
     "ERR a command on sets may look at 6291456 members at most, long ones counting as several";
@@ -118,18 +123,47 @@ pub(crate) fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Resul
     replies::drawn(store, request.key(), SET, count, |(member, _)| bulk(member))
 }
 
+/// Returns the number of members that all collections have, and the work of counting them. It stops at `limit`, unless that is 0.
+pub(super) fn count_common(mut sets: Vec<Fields<'_>>, limit: usize) -> Result<(usize, usize), CommandError> {
+    sets.sort_by_cached_key(|set| set.len());
+    let mut count = 0;
+    let mut work = 0;
+    'members: for member in members(sets[0]) {
+        for (position, set) in sets.iter().enumerate() {
+            work += collection::work(member.len());
+            ensure(work <= MAX_WORK, TOO_MANY)?;
+            if position > 0 && set.get(member).is_none() {
+                continue 'members;
+            }
+        }
+        count += 1;
+        if count == limit {
+            break;
+        }
+    }
+    Ok((count, work))
+}
+
+/// Looks up the keys of sets as a read does.
+fn read_all(store: &mut Store<'_>, keys: &[&[u8]]) -> Vec<Option<Place>> {
+    store.prefetch(keys.iter().copied()).into_iter().map(|key| store.read(key)).collect()
+}
+
+/// Returns the sets at these places. A missing key is an empty set.
+fn sets_at(keyspace: &Keyspace, places: Vec<Option<Place>>) -> Result<Vec<Fields<'_>>, CommandError> {
+    places.into_iter().map(|at| at.map_or(Ok(Fields::NONE), |at| keyspace.entry(at).fields(SET))).collect()
+}
+
 /// The union, difference or intersection of the sets of these keys, unless that would hold their partition for long.
 fn combine<'s>(
     store: &'s mut Store<'_>,
     id: CommandId,
     keys: &[&[u8]],
 ) -> Result<Vec<&'s [u8]>, CommandError> {
-    let places: Vec<_> =
-        store.prefetch(keys.iter().copied()).into_iter().map(|key| store.read(key)).collect();
+    let places = read_all(store, keys);
     let Store { keyspace, effects, .. } = store;
-    let sets = places.into_iter().map(|at| at.map_or(Ok(Fields::NONE), |at| keyspace.entry(at).fields(SET)));
-    let mut sets: Vec<Fields<'s>> = sets.collect::<Result<_, _>>()?;
-    let mut allowed = 3 * MAX_FIELDS;
+    let mut sets = sets_at(keyspace, places)?;
+    let mut allowed = MAX_WORK;
     let mut spend = |work: usize| {
         allowed = allowed.checked_sub(work).ok_or(CommandError::Other(TOO_MANY))?;
         effects.record_work(work);
@@ -179,8 +213,10 @@ pub(crate) fn sintercard(store: &mut Store<'_>, request: &Request<'_>) -> Result
         let b"LIMIT" = &*word(option) else { return Err(CommandError::Syntax) };
         limit = at_least(0, next(&mut options)?, "ERR LIMIT can't be negative")?;
     }
-    let common = combine(store, CommandId::Sinter, keys)?.len();
-    Ok(length(if limit == 0 { common } else { common.min(limit) }).into())
+    let places = read_all(store, keys);
+    let (count, work) = count_common(sets_at(store.keyspace, places)?, limit)?;
+    store.effects.record_work(work);
+    Ok(length(count).into())
 }
 
 /// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE destination key [key ...]`
@@ -204,6 +240,24 @@ mod tests {
             (&add, ":1"),
             (&format!("SINTER{often}"), refused),
             (&format!("SUNION{often}"), refused),
+            (&format!("SINTERCARD 4000{often}"), refused),
+        ]);
+    }
+
+    #[test]
+    fn counting_an_intersection_stops_at_its_limit() {
+        let members: String = (0..2_000).map(|number| format!(" {number}")).collect();
+        let often = " s".repeat(4_000);
+        Rig::new().script(&[
+            (&format!("SADD s{members}"), ":2000"),
+            ("ZADD z 1 7 2 8 3 x", ":3"),
+            // Without a limit, these would visit too many members.
+            (&format!("SINTERCARD 4000{often} LIMIT 3"), ":3"),
+            (&format!("ZINTERCARD 4000{often} LIMIT 3"), ":3"),
+            ("ZINTERCARD 2 s z LIMIT 3", ":2"),
+            ("SINTERCARD 2 s s LIMIT 0", ":2000"),
+            ("SINTERCARD 2 s none", ":0"),
+            ("SINTERCARD 2 none z", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
         ]);
     }
 

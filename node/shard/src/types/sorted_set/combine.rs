@@ -3,12 +3,13 @@
 use predis_resp::{CommandId, Flag, Reply, parse_double};
 
 use super::{Scored, ZSET, pack, say, score};
-use crate::collection::{Fields, MAX_FIELDS};
+use crate::collection::Fields;
 use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
 use crate::types::Kind;
+use crate::types::set::{MAX_WORK, TOO_MANY, count_common};
 
 #[derive(Clone, Copy)]
 struct Source<'a> {
@@ -83,7 +84,7 @@ fn combine(
         sources.sort_by_cached_key(|source| source.fields.len());
     }
     let work = sources.iter().map(|source| if is_union { source } else { &sources[0] }.fields.work()).sum();
-    ensure(work <= 3 * MAX_FIELDS, crate::types::set::TOO_MANY)?;
+    ensure(work <= MAX_WORK, TOO_MANY)?;
     let mut members: Vec<Scored<'_>> = sources[0].members().collect();
     for source in &sources[1..] {
         if is_union {
@@ -128,13 +129,17 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         sources.push(Source { fields, weight: 1.0, ignores_scores: false });
     }
     let Options { aggregate, with_scores, limit } = options(id, args, &mut sources)?;
+    if id == CommandId::Zintercard {
+        let (count, work) = count_common(sources.into_iter().map(|source| source.fields).collect(), limit)?;
+        store.effects.record_work(work);
+        return Ok(length(count).into());
+    }
     let (members, work) = combine(id, sources, aggregate)?;
     store.effects.record_work(work);
-    let count = length(if limit == 0 { members.len() } else { members.len().min(limit) });
-    if stores {
-        store.set_result(request.key(), ZSET, &pack(members), None)?;
-    } else if id != CommandId::Zintercard {
+    if !stores {
         return Ok(Reply::Array(members.into_iter().map(|member| say(member, with_scores)).collect()));
     }
+    let count = length(members.len());
+    store.set_result(request.key(), ZSET, &pack(members), None)?;
     Ok(count.into())
 }
