@@ -26,6 +26,7 @@ def proxy_connections(node):
 def test_a_standalone_server_does_not_connect_to_itself(lab):
     node = lab.standalone()
     check_commands_on_all_keys(node.client)
+    assert node.client.transaction(lambda pipeline: pipeline.multi() or pipeline.incr("counter"), "counter") == [1]
     assert proxy_connections(node) == []
 
 

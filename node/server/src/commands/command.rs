@@ -50,7 +50,8 @@ fn list(all: impl Iterator<Item = &'static CommandSpec>, args: &[Bytes]) -> Resu
             } else if is_keyword(kind, "ACLCAT") {
                 Box::new(|spec| spec.categories.iter().any(|category| is_keyword(value, category.name())))
             } else if is_keyword(kind, "PATTERN") {
-                Box::new(|spec| glob::matches(value, spec.name))
+                let pattern = glob::Pattern::new(value);
+                Box::new(move |spec| pattern.matches(spec.name))
             } else {
                 return Err(Error::Syntax);
             }

@@ -89,8 +89,8 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// Executes `CONFIG GET pattern [pattern ...]`.
 fn get(request: &Request<'_>) -> Reply {
-    let patterns = &request.args[2..];
-    let is_requested = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
+    let patterns: Vec<_> = request.args[2..].iter().map(|pattern| glob::Pattern::new(pattern)).collect();
+    let is_requested = |name: &str| patterns.iter().any(|pattern| pattern.matches(name));
     // A later entry replaces an earlier one of the same name.
     let mut values = BTreeMap::<&str, Bytes>::new();
     for (name, setting) in predis_settings::parameters().filter(|(name, _)| is_requested(name)) {

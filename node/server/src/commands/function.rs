@@ -139,9 +139,12 @@ fn list(libraries: &[Arc<Library>], options: &[Bytes]) -> Result<Reply, Error> {
             ("flags", Reply::Set(flags.names().map(Reply::simple).collect())),
         ])
     };
+    let pattern = pattern.map(|pattern| glob::Pattern::new(pattern));
     let entries = libraries
         .iter()
-        .filter(|library| pattern.is_none_or(|pattern| glob::matches(pattern, &library.name.to_lowercase())))
+        .filter(|library| {
+            pattern.as_ref().is_none_or(|pattern| pattern.matches(&library.name.to_lowercase()))
+        })
         .map(|library| {
             let functions = Reply::Array(library.functions.iter().cloned().map(describe_function).collect());
             let fields = [

@@ -2,14 +2,23 @@
 //!
 //! These names are lowercase, so lowercasing the pattern is enough to ignore case.
 
-/// Returns true if `pattern` matches all of `name`, which must be lowercase.
-pub(crate) fn matches(pattern: &[u8], name: &str) -> bool {
-    predis_resp::glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes())
+/// A pattern in lowercase.
+pub(crate) struct Pattern(Vec<u8>);
+
+impl Pattern {
+    pub(crate) fn new(pattern: &[u8]) -> Pattern {
+        Pattern(pattern.to_ascii_lowercase())
+    }
+
+    /// Returns true if the pattern matches all of `name`, which must be lowercase.
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        predis_resp::glob_matches(&self.0, name.as_bytes())
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::matches;
+    use super::Pattern;
 
     #[test]
     fn patterns_match_whole_names() {
@@ -27,10 +36,10 @@ mod tests {
             ("get[", "get", false),
             ("client|*", "client|id", true),
         ] {
-            assert_eq!(matches(pattern.as_bytes(), name), expected, "{pattern} {name}");
+            assert_eq!(Pattern::new(pattern.as_bytes()).matches(name), expected, "{pattern} {name}");
         }
         // A matcher that backtracks exponentially would never finish this case.
         let long = "a".repeat(5_000);
-        assert!(!matches("*a".repeat(1_000).as_bytes(), &(long + "b")));
+        assert!(!Pattern::new("*a".repeat(1_000).as_bytes()).matches(&(long + "b")));
     }
 }

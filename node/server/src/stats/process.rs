@@ -2,19 +2,46 @@
 //!
 //! On systems without `/proc`, INFO omits these fields. A number on which the node's behaviour depends comes in through its `Io`.
 
-/// Returns the resident set size in bytes.
-pub fn resident_bytes() -> Option<u64> {
-    parse_size(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+use std::{fs::File, os::unix::fs::FileExt, sync::OnceLock};
+
+/// A short file of `/proc`. It stays open, because opening it takes longer than reading it.
+struct ProcFile {
+    path: &'static str,
+    file: OnceLock<File>,
 }
 
-/// Returns the machine's memory in bytes. As in Redis, a container's limit does not change it.
+impl ProcFile {
+    const fn new(path: &'static str) -> ProcFile {
+        ProcFile { path, file: OnceLock::new() }
+    }
+
+    fn read<T>(&self, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        if self.file.get().is_none() {
+            let file = File::open(self.path).ok()?;
+            self.file.get_or_init(|| file);
+        }
+        let mut buffer = [0; 4096];
+        let len = self.file.get()?.read_at(&mut buffer, 0).ok()?;
+        parse(&String::from_utf8_lossy(&buffer[..len]))
+    }
+}
+
+/// Returns the resident set size in bytes.
+pub fn resident_bytes() -> Option<u64> {
+    static STATUS: ProcFile = ProcFile::new("/proc/self/status");
+    STATUS.read(|text| parse_size(text, "VmRSS:"))
+}
+
+/// Returns the machine's memory in bytes. As in Redis, it is read once, and a container's limit does not change it.
 pub fn system_bytes() -> Option<u64> {
-    parse_size(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
+    static BYTES: OnceLock<Option<u64>> = OnceLock::new();
+    *BYTES.get_or_init(|| parse_size(&std::fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:"))
 }
 
 /// Returns the system and user CPU time, in that order, in hundredths of a second.
 pub fn cpu_ticks() -> Option<(u64, u64)> {
-    parse_cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)
+    static STAT: ProcFile = ProcFile::new("/proc/self/stat");
+    STAT.read(parse_cpu)
 }
 
 /// Parses the line that begins with `label` into bytes.
@@ -37,6 +64,15 @@ fn parse_cpu(stat: &str) -> Option<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn an_open_file_is_read_anew() {
+        let uuid = ProcFile::new("/proc/sys/kernel/random/uuid");
+        let read = || uuid.read(|text| Some(text.to_owned())).unwrap();
+        assert_ne!(read(), read());
+        assert_eq!(ProcFile::new("/proc/self/missing").read(|_| Some(())), None);
+    }
 
     #[test]
     fn parses_memory_and_cpu_fields() {

@@ -287,11 +287,10 @@ pub(super) async fn watch_locally(
     connection: &mut Connection,
     location: Location,
     keys: &[Bytes],
-) -> Result<WatchVersion, Error> {
+) -> Result<WatchVersion, Rejection> {
     let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
     let executor = &connection.server.context.engine.executor;
-    let version = executor.watch(connection.session.caller(), location.partition, &keys).await;
-    version.map_err(|rejection| location.error(connection, rejection))
+    executor.watch(connection.session.caller(), location.partition, &keys).await
 }
 
 /// Watches keys on the primary of their partition, through the proxy. The error is that node's error reply.

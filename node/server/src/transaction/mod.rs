@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! WATCH -> a version of the keys      MULTI -> each command is checked and queued -> EXEC -> Executor::execute_transaction
-//!                                     at the proxy: PARTITION WATCH and PARTITION EXEC, sent to the keys' primary
+//!                                     for another primary: PARTITION WATCH and PARTITION EXEC
 //! ```
 //! The engine does not track who watches what: the connection keeps the versions, and presents them at EXEC. Queued commands that
 //! need no partition run right after the atomic part, so a subscriber finds what the transaction wrote. PUBLISH is one of them,
@@ -51,7 +51,7 @@ use predis_types::{
     PartitionId, TenantId, key_slot,
     limits::{MAX_ARGS, MAX_BULK_BYTES},
 };
-use std::{collections::BTreeMap, io, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeMap, io, slice, sync::atomic::Ordering::Relaxed};
 
 /// The maximum number of arguments in a transaction, counting one extra for each command. The limit bounds how long the partition
 /// is locked, and lets the proxy forward the transaction as a single request.
@@ -152,28 +152,30 @@ pub(crate) async fn execute_control(
     spec: &'static CommandSpec,
     args: Vec<Bytes>,
 ) -> io::Result<()> {
+    let command = OwnedCommand { spec, args };
+    let args = &command.args;
     let result = match spec.id {
         CommandId::Multi => {
             connection.transaction.queue = Some(Queue::default());
             connection.session.set_queued_count(Some(0));
             Ok(Reply::ok())
         }
-        CommandId::Watch => watch(connection, &args[1..]).await,
+        CommandId::Watch => watch(connection, &command).await,
         CommandId::Unwatch => {
             connection.transaction.watched.clear();
             Ok(Reply::ok())
         }
         CommandId::Exec => Err(Error::Message("EXEC without MULTI")),
         CommandId::Discard => Err(Error::Message("DISCARD without MULTI")),
-        CommandId::PartitionWatch => partition::watch(connection, &args).await,
-        CommandId::PartitionExec => return partition::exec(connection, spec, &args).await,
+        CommandId::PartitionWatch => partition::watch(connection, args).await,
+        CommandId::PartitionExec => return partition::exec(connection, spec, args).await,
         CommandId::PartitionAwait => {
-            crate::pipeline::blocking::defer_await(connection, OwnedCommand { spec, args });
+            crate::pipeline::blocking::defer_await(connection, command);
             return Ok(());
         }
-        _ => return protocol::execute(connection, spec, &args).await,
+        _ => return protocol::execute(connection, spec, args).await,
     };
-    insight::monitor(connection, spec, &args);
+    insight::monitor(connection, spec, args);
     connection.complete(spec, result).await
 }
 
@@ -193,7 +195,8 @@ fn ensure_may_coordinate(connection: &Connection) -> Result<(), Error> {
 }
 
 /// `WATCH key [key ...]`
-async fn watch(connection: &mut Connection, keys: &[Bytes]) -> Result<Reply, Error> {
+async fn watch(connection: &mut Connection, command: &OwnedCommand) -> Result<Reply, Error> {
+    let keys = &command.args[1..];
     if connection.transaction.watched.len() + keys.len() > WATCHED_KEYS {
         return Err(Error::TooManyWatched);
     }
@@ -209,23 +212,37 @@ async fn watch(connection: &mut Connection, keys: &[Bytes]) -> Result<Reply, Err
         group.push(Bytes::copy_from_slice(&database.stored(key)));
     }
 
+    let is_proxy = connection.session.listener == ListenerKind::Proxy;
     let mut versions = Vec::new();
-    if connection.session.listener == ListenerKind::Cluster {
-        for (location, keys) in groups.values() {
-            versions.push(execute::watch_locally(connection, *location, keys).await?);
+    let mut remote = Vec::new();
+    for (location, keys) in groups.into_values() {
+        if location.try_locally(connection, slice::from_ref(command))? {
+            match execute::watch_locally(connection, location, &keys).await {
+                Ok(version) => {
+                    versions.push((keys, version));
+                    continue;
+                }
+                // Watching is safe to repeat, so the partition's next primary may do it.
+                Err(rejection) if is_proxy && !rejection.is_final() => {}
+                Err(rejection) => return Err(location.error(connection, rejection)),
+            }
         }
-    } else {
+        remote.push((location, keys));
+    }
+    if !remote.is_empty() {
         let upstream = connection.server.proxy.upstream(&connection.session)?;
-        let calls =
-            groups.values().map(|(location, keys)| execute::watch_upstream(&upstream, *location, keys));
-        match join_all(calls).await.into_iter().collect() {
-            Ok(all) => versions = all,
-            Err(error_reply) => return Ok(error_reply),
+        let calls = remote.iter().map(|(location, keys)| execute::watch_upstream(&upstream, *location, keys));
+        let replies = join_all(calls).await;
+        for ((_, keys), reply) in remote.into_iter().zip(replies) {
+            match reply {
+                Ok(version) => versions.push((keys, version)),
+                Err(error_reply) => return Ok(error_reply),
+            }
         }
     }
 
     let tenant = connection.session.tenant();
-    for ((_, keys), version) in groups.into_values().zip(versions) {
+    for (keys, version) in versions {
         for key in keys {
             let location = Location::of_slot(connection, key_slot(&key));
             connection.transaction.watched.entry(key).or_insert(Watch { tenant, location, version });

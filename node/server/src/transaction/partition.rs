@@ -32,7 +32,8 @@ use std::io;
 pub(super) async fn watch(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, Error> {
     let location = parse_partition(connection, &args[2])?;
     ensure_in_partition(connection, location.partition, &args[3..])?;
-    let version = watch_locally(connection, location, &args[3..]).await?;
+    let result = watch_locally(connection, location, &args[3..]).await;
+    let version = result.map_err(|rejection| location.error(connection, rejection))?;
     Ok(Reply::bulk(version.to_string()))
 }
 
