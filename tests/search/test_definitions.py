@@ -106,7 +106,8 @@ def test_clients_cannot_change_the_indexes_of_a_follower(lab, standalone):
     client = standalone.client
     create(client)
     client.execute_command("FT.ALIASADD shop products")
-    client.replicaof("127.0.0.1", Peer(lab, "--requirepass", "unknown").port)
+    # The primary is down, so no full sync replaces the indexes.
+    client.replicaof("127.0.0.1", lab.port())
     for command in ["CREATE new SCHEMA t TEXT", "ALTER products SCHEMA ADD g TAG", "ALIASDEL shop", "DROPINDEX products"]:
         with pytest.raises(redis.ReadOnlyError):
             client.execute_command(f"FT.{command}")

@@ -49,9 +49,14 @@ def normalized_value(value):
         return str(value)
 
 
+def normalized_column(name, value):
+    """Distances are rounded as in FT.SEARCH, because Redis Stack gives -2.4e-07 between equal vectors."""
+    return name, normalized_value(normalized_field(name, value) if name.endswith(b"_score") else value)
+
+
 def normalized_rows(command, reply):
     """The total of an aggregation is left out, because Redis does not define it."""
-    rows = [sorted(zip(row[::2], map(normalized_value, row[1::2]), strict=True)) for row in reply[1:]]
+    rows = [sorted(map(normalized_column, row[::2], row[1::2])) for row in reply[1:]]
     return rows if "sortby" in command else sorted(rows)
 
 
