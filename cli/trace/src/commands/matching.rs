@@ -25,6 +25,9 @@ const CLOSE_ACCESSES: u32 = 32;
 /// A client that has missed a key may take a lock and read the key again within this time, even if its CPU is busy.
 const RECHECK_US: u64 = 200_000;
 
+/// Its connection serves at most this many accesses meanwhile. After more, the first read was a hit, and the key has been evicted.
+const RECHECK_ACCESSES: u32 = 256;
+
 /// The number of a key's last reads among which the writer's own is looked for.
 const CANDIDATES: usize = 16;
 
@@ -183,14 +186,17 @@ impl Matcher {
             (0..newest_first.len()).find(|position| is_own(*position) && wait_us(*position) <= CLOSE_US);
         let chosen = own.or((!newest_first.is_empty()).then_some(0))?;
         let is_certain = read(chosen).action == Action::Read(Outcome::Miss);
-        let accesses_between = writer_accesses.wrapping_sub(self.held[newest_first[chosen]].client_accesses);
+        let accesses_at = |position: usize| self.held[newest_first[position]].client_accesses;
+        let accesses_between = writer_accesses.wrapping_sub(accesses_at(chosen));
         let is_close = wait_us(chosen) <= CLOSE_US || is_own(chosen) && accesses_between <= CLOSE_ACCESSES;
         if wait_us(chosen) > CostMeter::MAX_WAIT_US || !is_certain && !is_close {
             return None;
         }
         let is_repeated = !is_certain
             && chosen + 1 < newest_first.len()
-            && wait_us(chosen + 1) - wait_us(chosen) <= RECHECK_US;
+            && wait_us(chosen + 1) - wait_us(chosen) <= RECHECK_US
+            && (read(chosen + 1).client != read(chosen).client
+                || accesses_at(chosen).wrapping_sub(accesses_at(chosen + 1)) <= RECHECK_ACCESSES);
         let fill = Role::Fill(wait_us(chosen) as u32);
 
         for (position, index) in newest_first.iter().enumerate().take(chosen + 1 + usize::from(is_repeated)) {

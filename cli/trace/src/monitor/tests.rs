@@ -120,6 +120,15 @@ fn a_rebuild_behind_a_lock_is_one_read() {
 }
 
 #[test]
+fn a_hit_shortly_before_an_eviction_counts_on_a_busy_connection() {
+    let mut commands = vec!["0 0 a GET k"];
+    commands.extend(["1 0 a GET other"; 300]);
+    commands.extend(["2 0 a GET k", "3 0 a SET k #900"]);
+    let reads = requests(&commands).into_iter().filter(|request| request.operation == Operation::Read);
+    assert_eq!(reads.count(), 302);
+}
+
+#[test]
 fn the_writer_may_read_back_what_it_has_added() {
     let found = describe(&["0 0 a GET k", "32.8 0 a SET k #900 NX", "33 0 a GET k", "34 0 a GET k"]);
     assert_eq!(found, ["Read 0:k 902 32ms", "Read 0:k 902 32ms"]);
