@@ -1,4 +1,4 @@
-//! The cache-aside client of the headless demo: it sends GET to the node that serves the slot, and SET after a miss.
+//! The client of the headless demo: it reads a key on the node that serves its slot, and sets the key after a miss.
 //!
 //! It sends one request at a time and retries while the slot is unavailable.
 
@@ -12,6 +12,11 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+
+/// Reads a key, and sets it if it is missing. With two commands, `learned` would take the time between them for the key's miss
+/// cost, and a run would depend on how the machine schedules it.
+const READ_THROUGH: &str =
+    "if redis.call('GET', KEYS[1]) then return 1 end return redis.pcall('SET', KEYS[1], ARGV[1])";
 
 /// How long to wait before a request is sent again. Over a socket nothing tells that it will be served now.
 const RETRY: Duration = Duration::from_millis(5);
@@ -79,25 +84,18 @@ impl Client {
     pub(crate) async fn request(&mut self, request: &Request) -> Result<Served, ClientError> {
         let slot = key_slot(&request.key);
         let mut retries = 0;
+        let value = self.value.slice(..(request.size_bytes as usize).min(self.value.len()));
+        let command = ["EVAL".into(), READ_THROUGH.into(), "1".into(), request.key.clone(), value];
         let began = Instant::now();
-        let get = [Bytes::from_static(b"GET"), request.key.clone()];
-        let found = self.call(slot, &get, &mut retries).await?;
+        let reply = self.call(slot, &command, &mut retries).await?;
         let latency = began.elapsed();
-        let hit = match found {
-            Reply::Bulk(_) => true,
-            Reply::Null => false,
-            other => return Err(self.refused(slot, "GET", &other)),
+        let hit = match reply {
+            Reply::Integer(_) => true,
+            Reply::Simple(_) => false,
+            // The object is larger than the whole cache: it stays uncached.
+            Reply::Error(message) if message.starts_with("OOM ") => false,
+            other => return Err(self.refused(slot, "EVAL", &other)),
         };
-        if !hit {
-            let length = (request.size_bytes as usize).min(self.value.len());
-            let set = [Bytes::from_static(b"SET"), request.key.clone(), self.value.slice(..length)];
-            match self.call(slot, &set, &mut retries).await? {
-                Reply::Simple(_) => {}
-                // The object is larger than the whole cache: it stays uncached.
-                Reply::Error(message) if message.starts_with("OOM ") => {}
-                other => return Err(self.refused(slot, "SET", &other)),
-            }
-        }
         Ok(Served { hit, latency, retries })
     }
 
