@@ -62,6 +62,14 @@ pub struct Owner {
     pub others: Vec<NodeId>,
 }
 
+impl Owner {
+    /// Returns the earliest epoch in which a write can be executed from now on. A partition without a primary begins another
+    /// epoch when it gets one.
+    pub fn write_epoch(&self) -> Epoch {
+        Epoch(self.epoch.0.saturating_add(u64::from(self.primary.is_none())))
+    }
+}
+
 /// The destination of requests for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {

@@ -86,3 +86,19 @@ fn with_appendonly_the_aof_of_redis_wins_over_the_rdb_file() {
     assert_eq!(redis.send(&["MGET key0 key1"]), "$-1 v");
     assert!(!redis.path("appendonly.aof").exists());
 }
+
+#[test]
+fn waitaof_covers_the_first_write_after_loading() {
+    let mut redis = Instance::started(&["--appendonly", "yes"]);
+    assert_eq!(redis.send(&["SET key v", "WAITAOF 1 0 20000"]), "+OK :1 :0");
+    redis.kill();
+
+    // This write arrives before the partition has a primary again, and waits for it.
+    redis.spawn(redis.command_line(&["--appendonly", "yes"]));
+    eventually("the port", || TcpStream::connect(redis.addr()).is_ok());
+    eventually("the end of LOADING", || {
+        let replies = redis.send(&["DEL key", "WAITAOF 1 0 20000"]);
+        assert!(replies == ":1 :1 :0" || replies.starts_with("-LOADING"), "{replies}");
+        !replies.starts_with("-LOADING")
+    });
+}

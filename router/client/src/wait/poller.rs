@@ -13,7 +13,7 @@ const POLL_PAUSES_MS: [u64; 9] = [0, 0, 1, 1, 2, 4, 8, 16, 32];
 /// The writes that one client has sent to the primary of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Writes {
-    /// The partition's epoch before the first of the writes was sent. A primary in a later epoch may not have them.
+    /// The earliest epoch in which the first of the writes can have been executed. A primary in a later epoch may not have them.
     pub epoch: Epoch,
     /// A change that is not before the last of the writes, once the primary has named one.
     pub sequence: Option<Sequence>,
@@ -64,9 +64,11 @@ impl Poller {
     pub fn queries(&mut self, topology: &Topology) -> BTreeMap<NodeId, Vec<(PartitionId, Writes)>> {
         let mut queries: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for (id, progress) in &mut self.partitions {
-            let owner = topology.owner(*id).filter(|owner| owner.epoch == progress.writes.epoch);
-            match owner.and_then(|owner| owner.primary) {
-                Some(primary) => queries.entry(primary).or_default().push((*id, progress.writes)),
+            let owner = topology.owner(*id).filter(|owner| owner.write_epoch() == progress.writes.epoch);
+            match owner.map(|owner| owner.primary) {
+                Some(Some(primary)) => queries.entry(primary).or_default().push((*id, progress.writes)),
+                // The writes have waited for a primary, which this topology does not show yet.
+                Some(None) => {}
                 None => progress.holders = None,
             }
         }

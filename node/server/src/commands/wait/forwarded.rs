@@ -47,7 +47,7 @@ impl Server {
     /// write is sent, or a failover that loses the write could go unnoticed.
     pub(crate) fn record_forwarded_write(&self, session: &Session, partition: PartitionId) {
         if let Some(owner) = self.context.topology.load().owner(partition) {
-            session.pending_writes().add_forwarded(partition, owner.epoch);
+            session.pending_writes().add_forwarded(partition, owner.write_epoch());
         }
     }
 
