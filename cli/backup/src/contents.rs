@@ -72,10 +72,11 @@ impl Trailer {
     }
 }
 
-/// A change, if the bytes are one and it says no more than this version knows.
+/// Decodes a change. Returns `None` if it is damaged, or has an effect that no backup of this version contains.
 pub(crate) fn changes_of(bytes: Bytes) -> Option<wire::Change> {
     let change = wire::Change::decode(bytes).ok()?;
-    change.effects.iter().all(|effect| effect.kind.is_some()).then_some(change)
+    let is_absolute = |effect: &wire::Effect| !matches!(effect.kind, None | Some(Effect::Rename(_)));
+    change.effects.iter().all(is_absolute).then_some(change)
 }
 
 /// The key that an effect of a page sets.

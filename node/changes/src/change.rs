@@ -33,6 +33,7 @@ const EXPIRE: u8 = 3;
 const DELETE: u8 = 4;
 const FLUSH: u8 = 5;
 const EDIT: u8 = 6;
+const RENAME: u8 = 7;
 
 /// The field number of the key in every effect that has one.
 const KEY: u8 = 1;
@@ -55,7 +56,15 @@ pub struct Change<'a> {
     pub profiles: &'a [u8],
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    /// Returns the source and the destination of each rename, in order.
+    pub fn renames(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        self.effects.iter().filter_map(|effect| match *effect {
+            Effect::Rename { from, to } => Some((from, to)),
+            _ => None,
+        })
+    }
+
     /// Gives the keys their miss costs and access profiles. Call it after the effects have been applied.
     #[inline]
     pub fn apply_profiles(&self, shard: &mut Shard, cx: &Context<'_>) {
@@ -84,18 +93,20 @@ pub struct ChangeEncoder {
     bytes: Vec<u8>,
     /// Long values, which are shared instead of copied, each with the offset in `bytes` at which it belongs.
     owned: Vec<(usize, Bytes)>,
+    has_renames: bool,
 }
 
 impl ChangeEncoder {
     /// Creates an empty encoder.
     pub const fn new() -> ChangeEncoder {
-        ChangeEncoder { bytes: Vec::new(), owned: Vec::new() }
+        ChangeEncoder { bytes: Vec::new(), owned: Vec::new(), has_renames: false }
     }
 
     /// Appends an effect. A long value is kept in a buffer of its own, which the encoded change shares. If the value of a `Set`
     /// already has one, pass that as `owned` to avoid the copy.
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
+        self.has_renames |= kind == RENAME;
         let len: usize = fields.iter().map(|field| field.len()).sum();
         // A lone command starts with an empty buffer, which would otherwise be reallocated for each field.
         self.bytes.reserve(if len > INLINE_BYTES { HEAD_BYTES } else { message_len(message_len(len)) });
@@ -118,7 +129,7 @@ impl ChangeEncoder {
             .push((self.bytes.len(), owned.map_or_else(|| Bytes::copy_from_slice(value), Bytes::clone)));
     }
 
-    /// Appends the effects and the profiles of a [`page`](crate::page). Its strings are not copied.
+    /// Appends the effects and the profiles of a page. Its strings are not copied.
     pub(crate) fn add_page(&mut self, page: &Effects) {
         for effect in page.as_slice() {
             let owned = match effect {
@@ -147,9 +158,15 @@ impl ChangeEncoder {
         self.bytes.len() + owned_bytes(&self.owned)
     }
 
+    /// Returns true if one of the effects added so far is a rename.
+    pub fn has_renames(&self) -> bool {
+        self.has_renames
+    }
+
     /// Removes all effects, and keeps the allocated capacity.
     pub fn clear(&mut self) {
         self.bytes.clear();
+        self.has_renames = false;
         if !self.owned.is_empty() {
             self.owned.clear();
         }
@@ -224,7 +241,7 @@ pub(crate) fn interleave(
     pieces
 }
 
-/// Encodes a batch of keys from [`page`](crate::page) as one change. Returns no bytes if the batch is empty.
+/// Encodes a batch of keys from a [`Pager`](crate::Pager) as one change. Returns no bytes if the batch is empty.
 pub fn encode_page(tenant: TenantId, at_ms: u64, effects: &Effects) -> Bytes {
     if effects.is_empty() {
         return Bytes::new();
@@ -331,7 +348,7 @@ fn read_effect<'a>(mut bytes: impl Input<'a>) -> Result<Effect<&'a [u8]>, Change
     let mut effect = None;
     while !bytes.is_empty() {
         let (kind, payload) = Payload::read(&mut bytes).ok_or(ChangeError::Damaged)?;
-        let Ok(kind @ SET..=EDIT) = u8::try_from(kind) else { continue };
+        let Ok(kind @ SET..=RENAME) = u8::try_from(kind) else { continue };
         let mut remaining = payload.into_message().ok_or(ChangeError::Damaged)?;
         let mut fields = [Field::Absent; 4];
         while !remaining.is_empty() {
@@ -364,6 +381,7 @@ fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 4]) {
         Effect::Delete { key, reason } => {
             (DELETE, [Field::bytes(key), Field::number(number_of(reason)), Absent, Absent])
         }
+        Effect::Rename { from, to } => (RENAME, [Field::bytes(from), Field::bytes(to), Absent, Absent]),
         Effect::Flush => (FLUSH, [Absent; 4]),
     }
 }
@@ -383,6 +401,7 @@ fn effect_of(kind: u8, [first, second, third, fourth]: [Field<'_>; 4]) -> Option
         EDIT => Effect::Edit { key, kind: Kind::numbered(second.as_number()?)?, fields: third.as_bytes()? },
         EXPIRE => Effect::Expire { key, at: at(second)? },
         DELETE => Effect::Delete { key, reason: reason_of(second.as_number()?) },
+        RENAME => Effect::Rename { from: key, to: second.as_bytes().filter(|to| *to != key)? },
         _ => Effect::Flush,
     })
 }

@@ -5,7 +5,7 @@
 //!                         --> with the last page, stop capturing: this is the cut
 //!                         --> wait until the cut is committed --> return the remaining changes --> return the cut
 //! ```
-//! Effects are absolute, so applying the pages and then the changes yields the partition as of the cut, no matter when each
+//! Captured effects are absolute, so applying the pages and then the changes yields the partition as of the cut, no matter when each
 //! page was read. Changes get only a share of the output, so a read ends however fast clients write; writers that outrun the
 //! reader are delayed (`replication/flow_control.rs`). A read fails if the partition's epoch changes. The caller decides where
 //! the data is sent.
@@ -18,9 +18,8 @@ use super::{
 };
 use crate::lease::LeaseStatus;
 use bytes::Bytes;
-use predis_changes::{Changes, PageAssembler, encode_page, page, with_shifted_expiry};
-use predis_replica::{Cursor, Decision, EntryStore, may_reply};
-use predis_shard::Unread;
+use predis_changes::{Changes, PageAssembler, Pager, encode_page, with_shifted_expiry};
+use predis_replica::{Decision, EntryStore, may_reply};
 use predis_types::{Epoch, NodeId, PartitionId, Sequence, TenantId};
 use std::{sync::Arc, time::Duration};
 
@@ -205,9 +204,9 @@ impl Backup {
             epoch,
             kind,
             awaits_commit: true,
-            stage: Stage::Pages(Cursor::default()),
+            stage: Stage::Pages,
             assembler: PageAssembler::default(),
-            unread: Vec::new(),
+            pager: Pager::default(),
             held: Changes::default(),
             page_bytes_read: 0,
             change_bytes_returned: 0,
@@ -294,8 +293,8 @@ pub(crate) async fn wait_until_committed(
 
 /// The progress of a [`PartitionReader`].
 enum Stage {
-    /// The next page starts at this cursor. The primary is capturing its changes for the reader.
-    Pages(Cursor),
+    /// Pages remain to be read. The replica is capturing its changes for the reader.
+    Pages,
     /// All pages have been read. The remaining changes are held back until the cut is committed.
     AwaitingCommit { changes: Changes, cut: Cut },
     /// The cut is committed, and the remaining changes are being returned.
@@ -316,8 +315,7 @@ pub struct PartitionReader {
     stage: Stage,
     /// Joins the pieces of the large collections in a backup's page, which take several reads.
     assembler: PageAssembler,
-    /// The parts of those collections that remain to be read.
-    unread: Vec<Unread>,
+    pager: Pager,
     /// The changes that were taken out of the capture and have not been returned yet.
     held: Changes,
     /// The size of the keys and values read so far.
@@ -337,7 +335,7 @@ impl PartitionReader {
             }
             // The stage remains `Finished` unless an arm sets another one, so every error ends the read.
             match std::mem::replace(&mut self.stage, Stage::Finished) {
-                Stage::Pages(from) => match self.read_page(from) {
+                Stage::Pages => match self.read_page() {
                     Ok(page) if page.is_empty() => self.wait_until_unoccupied().await,
                     result => {
                         return Some(result.map(|page| BackupChunk::Page(self.with_wall_clock_expiry(page))));
@@ -369,7 +367,7 @@ impl PartitionReader {
     /// Returns true if the next chunk should consist of held changes.
     fn may_return_held_changes(&self) -> bool {
         let is_their_turn = match self.stage {
-            Stage::Pages(_) => self.change_bytes_returned < self.page_bytes_read * CHANGE_BYTES_PER_PAGE_BYTE,
+            Stage::Pages => self.change_bytes_returned < self.page_bytes_read * CHANGE_BYTES_PER_PAGE_BYTE,
             Stage::Changes { .. } => true,
             Stage::AwaitingCommit { .. } | Stage::Finished => false,
         };
@@ -406,13 +404,13 @@ impl PartitionReader {
         Some(captures.remove(position))
     }
 
-    /// Reads the page at `from` as an encoded change, and advances the stage. The result is empty if the page has no keys,
+    /// Reads the next page as an encoded change, and advances the stage. The result is empty if the page has no keys,
     /// if it is not complete yet, or if the partition is occupied.
-    fn read_page(&mut self, from: Cursor) -> Result<Bytes, ReadError> {
+    fn read_page(&mut self) -> Result<Bytes, ReadError> {
         let partition = self.partitions.get(self.id).ok_or(ReadError::PrimaryChanged)?;
         let mut locked = partition.lock();
         if locked.is_occupied() {
-            self.stage = Stage::Pages(from);
+            self.stage = Stage::Pages;
             return Ok(Bytes::new());
         }
         // The capture is put back only if more pages follow, so an error also stops the capturing.
@@ -421,16 +419,16 @@ impl PartitionReader {
             return Err(ReadError::BufferOverflow);
         }
         let replica = readable(&mut locked, self.epoch).ok_or(ReadError::PrimaryChanged)?;
-        let (tenant, effects, next) = page(&replica.shard, from, &mut self.unread, self.page_bytes, |_| None)
-            .map_err(|_| ReadError::Unavailable)?;
+        let (tenant, effects) =
+            self.pager.read(&replica.shard, self.page_bytes, |_| None).map_err(|_| ReadError::Unavailable)?;
         let at_ms = replica.shard.time_ms();
-        self.stage = match next {
-            Some(next) => {
+        self.stage = match self.pager.cursor() {
+            Some(_) => {
                 if self.kind.streams_changes() {
                     capture.refill(&mut self.held);
                 }
                 replica.captures_mut().push(capture);
-                Stage::Pages(next)
+                Stage::Pages
             }
             // The cut is taken under the same lock as the last page, so the changes end exactly at the cut.
             None => {
@@ -448,7 +446,7 @@ impl PartitionReader {
         let effects = if self.kind == ReaderKind::Snapshot {
             effects
         } else {
-            self.assembler.add(effects, &self.unread)
+            self.assembler.add(effects, self.pager.unread())
         };
         // The values share their bytes with the shard. Encoding copies them, so it runs after the lock is released.
         Ok(encode_page(tenant, at_ms, &effects))
@@ -458,7 +456,7 @@ impl PartitionReader {
 impl Drop for PartitionReader {
     /// Stops the primary from capturing changes if the read is cancelled before the last page.
     fn drop(&mut self) {
-        if let Stage::Pages(_) = self.stage
+        if let Stage::Pages = self.stage
             && let Some(partition) = self.partitions.get(self.id)
         {
             self.take_capture(&mut partition.lock());

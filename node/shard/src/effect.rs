@@ -1,8 +1,8 @@
 //! Effects describe what a command changed. They are the only way in which a shard's data changes.
 //!
-//! Every effect except a flush touches one key. An effect contains absolute values and absolute times, and depends on
-//! no clock or randomness, so applying the same effects in order to equal shards gives equal shards. Transport and
-//! storage of effects are handled in other crates.
+//! An effect depends on no clock or randomness, so applying the same effects in order to equal shards gives equal shards.
+//! Every effect but a rename is also *absolute*: it contains the values and times that it sets, so it can be applied to a
+//! copy of any age. Transport and storage of effects are handled in other crates.
 
 use bytes::Bytes;
 use predis_policy::{AccessProfile, MissCost};
@@ -68,21 +68,36 @@ pub enum Effect<B = Bytes> {
         /// The reason for the deletion.
         reason: DeleteReason,
     },
+    /// Moves a value and its expiry time to another key, and deletes the source. If the source does not exist, the
+    /// destination is deleted too.
+    Rename {
+        /// The source.
+        from: B,
+        /// The destination, which differs from the source.
+        to: B,
+    },
     /// Deletes all of the tenant's keys in this partition.
     Flush,
 }
 
 impl<B> Effect<B> {
-    /// Returns the affected key, or `None` for a flush, which affects all keys.
+    /// Returns the affected key, which is the destination of a rename, or `None` for a flush, which affects all keys.
     pub fn key(&self) -> Option<&B> {
         match self {
             Effect::Set { key, .. }
             | Effect::Write { key, .. }
             | Effect::Edit { key, .. }
             | Effect::Expire { key, .. }
-            | Effect::Delete { key, .. } => Some(key),
+            | Effect::Delete { key, .. }
+            | Effect::Rename { to: key, .. } => Some(key),
             Effect::Flush => None,
         }
+    }
+
+    /// Like [`Effect::key`], but also returns the source of a rename.
+    pub fn keys(&self) -> impl Iterator<Item = &B> {
+        let source = if let Effect::Rename { from, .. } = self { Some(from) } else { None };
+        self.key().into_iter().chain(source)
     }
 
     /// Returns the same effect with `convert` applied to each byte string.
@@ -99,6 +114,7 @@ impl<B> Effect<B> {
             }
             Effect::Expire { key, at } => Effect::Expire { key: convert(key), at: *at },
             Effect::Delete { key, reason } => Effect::Delete { key: convert(key), reason: *reason },
+            Effect::Rename { from, to } => Effect::Rename { from: convert(from), to: convert(to) },
             Effect::Flush => Effect::Flush,
         }
     }
@@ -113,6 +129,7 @@ impl Effect {
                 key.len() + bytes.len()
             }
             Effect::Expire { key, .. } | Effect::Delete { key, .. } => key.len(),
+            Effect::Rename { from, to } => from.len() + to.len(),
             Effect::Flush => 0,
         }
     }
@@ -121,6 +138,11 @@ impl Effect {
     pub fn borrowed(&self) -> Effect<&[u8]> {
         self.map(|bytes| &bytes[..])
     }
+}
+
+/// Returns the keys that `effects` change, or `None` if they include a flush, which changes all keys.
+pub fn changed_keys(effects: &[Effect]) -> Option<Vec<Bytes>> {
+    (!effects.contains(&Effect::Flush)).then(|| effects.iter().flat_map(Effect::keys).cloned().collect())
 }
 
 /// Receives the effects of an operation as they are applied.

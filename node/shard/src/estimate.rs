@@ -37,7 +37,10 @@ impl Shard {
         if request.command.group == Group::Json {
             return json::estimate(request, || self.document_bytes(tenant, request));
         }
-        let Some(reach) = reach(request) else { return request.args.len() };
+        let is_rename =
+            matches!(request.command.id, CommandId::Rename | CommandId::Renamenx | CommandId::Move);
+        let reach = reach(request).filter(|_| !(is_rename && self.tuning.allows_renames()));
+        let Some(reach) = reach else { return request.args.len() };
         if let Reach::Exactly(count) = reach {
             return count;
         }
@@ -135,7 +138,10 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
         Some(reach(at_most()))
     };
     let ranks = |first: usize| Some(Reach::Ranks(integer(first)?, integer(first + 1)?));
+    let has_limit =
+        || matches!(args, [.., name, count] if name.eq_ignore_ascii_case(b"LIMIT") && *count != b"0");
     match request.command.id {
+        Sintercard | Zintercard if has_limit() => Some(Reach::Unknown(usize::MAX)),
         Sort | SortRo | Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore
         | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
         | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
@@ -188,6 +194,7 @@ mod tests {
             "ZSCAN ranked 0 COUNT 50000",
             "SRANDMEMBER small -50000",
             "ZUNIONSTORE to 1 ranked",
+            "ZINTERCARD 1 ranked LIMIT 0",
             "ZRANGE ranked -inf +inf BYSCORE",
         ];
         let short = [
@@ -200,6 +207,8 @@ mod tests {
             "ZSCAN ranked 0",
             "LTRIM big 10 -1",
             "RPUSH big a",
+            "RENAME big other",
+            "ZINTERCARD 1 ranked LIMIT 10",
             "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
             "ZRANGEBYSCORE ranked -inf 5",
         ];

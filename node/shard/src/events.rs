@@ -46,6 +46,16 @@ pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<E
     let mut events = Vec::new();
     for effect in effects {
         let Some(key) = effect.key() else { continue };
+        if let (Effect::Rename { from, .. }, Some(request)) = (effect, request) {
+            let is_move = request.command.id == CommandId::Move;
+            let names = if is_move { ["move_to", "move_from"] } else { ["rename_to", "rename_from"] };
+            events.extend(names.into_iter().zip([key, from]).map(|(name, key)| Event {
+                class: b'g',
+                name,
+                key,
+            }));
+            continue;
+        }
         let named = match (effect, request) {
             (Effect::Delete { reason: DeleteReason::Expired, .. }, _) => Some((b'x', "expired")),
             (Effect::Delete { reason: DeleteReason::Evicted, .. }, _) => Some((b'e', "evicted")),
@@ -58,7 +68,7 @@ pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<E
         events.extend(named.into_iter().chain(expiry).map(|(class, name)| Event { class, name, key }));
     }
     events.dedup();
-    // What is moved is added first, and told last.
+    // Redis reports the source of a move before its destination.
     if let [.., to, from] = &mut events[..]
         && from.name.ends_with("_from")
     {

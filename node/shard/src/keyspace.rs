@@ -167,6 +167,9 @@ impl Keyspace {
         &mut self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<(), DeviceFailed> {
+        if self.data.tiered.is_none() {
+            return Ok(());
+        }
         let places: Vec<Place> = keys.filter_map(|key| self.find(self.hash(key), key)).collect();
         self.data.bring(&places)
     }

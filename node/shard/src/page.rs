@@ -10,6 +10,8 @@ use crate::collection::{Fields, Left};
 use crate::effect::Effect;
 use crate::entry::Entry;
 use crate::hashing::HashPosition;
+use crate::index::IndexPage;
+use crate::keyspace::Keyspace;
 use crate::shard::Shard;
 use crate::tier::{DeviceFailed, Resident};
 use crate::types::Kind;
@@ -26,8 +28,14 @@ pub struct PageEntry {
     pub expire_at_ms: Option<u64>,
 }
 
+impl From<PageEntry> for Effect {
+    fn from(PageEntry { key, value, expire_at_ms }: PageEntry) -> Effect {
+        Effect::Set { key, value, expire_at_ms }
+    }
+}
+
 /// Entries in hash order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
     /// In hash order.
     pub entries: Vec<PageEntry>,
@@ -58,6 +66,16 @@ pub struct Unread {
 }
 
 impl Unread {
+    /// Returns the collection's key.
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    /// Continues under the key to which the collection has been renamed.
+    pub fn rename(&mut self, key: &[u8]) {
+        self.key = Bytes::copy_from_slice(key);
+    }
+
     /// Returns true if the collection was too large to be restored as one value when its first piece was read.
     pub fn exceeds_one_value(&self) -> bool {
         self.exceeds_one_value
@@ -79,9 +97,7 @@ impl Shard {
         limit: usize,
         piece_bytes: u64,
     ) -> Result<Page, DeviceFailed> {
-        let Some(keyspace) = self.tenants.get(tenant) else {
-            return Ok(Page { entries: Vec::new(), next: None, unread: Vec::new(), ranks: Vec::new() });
-        };
+        let Some(keyspace) = self.tenants.get(tenant) else { return Ok(Page::default()) };
         let mut page = keyspace.page(from, limit);
         if keyspace.tiered().is_some() {
             let mut device_bytes = 0;
@@ -94,6 +110,31 @@ impl Shard {
                 page = keyspace.page(from, last + 1);
             }
         }
+        self.read_entries(keyspace, &page, piece_bytes)
+    }
+
+    /// Like [`Shard::iterate`], for one key. The page is empty if the key does not exist.
+    ///
+    /// # Errors
+    /// See [`Shard::iterate`].
+    pub fn read_key(&self, tenant: TenantId, key: &[u8], piece_bytes: u64) -> Result<Page, DeviceFailed> {
+        let Some(keyspace) = self.tenants.get(tenant) else { return Ok(Page::default()) };
+        let handles = keyspace.find(keyspace.hash(key), key).map(Place::bits).into_iter().collect();
+        self.read_entries(keyspace, &IndexPage { handles, next: None }, piece_bytes)
+    }
+
+    /// Returns true if a key holds a collection that is too large to be set in one change.
+    pub fn exceeds_one_change(&self, tenant: TenantId, key: &[u8]) -> bool {
+        let found = self.tenants.get(tenant).and_then(|keyspace| keyspace.seek(keyspace.hash(key), key));
+        found.is_some_and(|(_, entry)| self.tuning.limits().ensure_copyable(entry).is_err())
+    }
+
+    fn read_entries(
+        &self,
+        keyspace: &Keyspace,
+        page: &IndexPage,
+        piece_bytes: u64,
+    ) -> Result<Page, DeviceFailed> {
         let entries = || page.handles.iter().map(|place| keyspace.entry(Place::from_bits(*place)));
         let away: Vec<Resident> = entries().filter_map(|entry| entry.unfetched()).collect();
         let mut read =

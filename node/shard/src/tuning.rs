@@ -36,6 +36,9 @@ impl Tuning {
     /// The first version of the cluster metadata in which a collection may be larger than one change.
     pub const LARGE_COLLECTIONS_VERSION: u32 = 7;
 
+    /// The first version of the cluster metadata whose members can apply an [`Effect::Rename`](crate::Effect::Rename).
+    pub const RENAME_VERSION: u32 = 9;
+
     /// Creates the default settings, with all limits on collections derived from `base_limit`. Tests use a small one.
     pub fn with_base_limit(base_limit: Limit) -> Tuning {
         Tuning {
@@ -58,6 +61,11 @@ impl Tuning {
     pub fn set_metadata_version(&self, version: u32) {
         self.allows_large_collections.store(version >= Tuning::LARGE_COLLECTIONS_VERSION, Relaxed);
         self.metadata_version.store(version, Relaxed);
+    }
+
+    /// Returns true if every member of the cluster can apply a rename.
+    pub(crate) fn allows_renames(&self) -> bool {
+        self.metadata_version.load(Relaxed) >= Tuning::RENAME_VERSION
     }
 
     /// Rejects a type that a member of the cluster does not know.

@@ -85,6 +85,8 @@ enum Before {
     Fields(Kind, Range<usize>),
     /// A large collection, which has been moved here.
     Table(Kind, Box<Table>),
+    /// The whole value, which has been renamed to this key.
+    Renamed(Range<usize>),
 }
 
 impl UndoLog {
@@ -124,6 +126,15 @@ impl UndoLog {
         hash: u64,
         effect: &Effect<&[u8]>,
     ) {
+        self.save_key(keyspace, cx, hash, effect);
+        if let Effect::Rename { from, to } = *effect {
+            self.save_source(keyspace, from, to);
+        }
+    }
+
+    /// Saves the state of [`Effect::key`], as far as `effect` changes it.
+    #[inline(always)]
+    fn save_key(&mut self, keyspace: &mut Keyspace, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
         let Some(bytes) = effect.key().filter(|key| !self.has_whole(key)) else { return };
         let (mut record, found) = self.new_record(keyspace, Key { bytes, hash });
         let Some(at) = found else { return self.push(record) };
@@ -208,12 +219,17 @@ impl UndoLog {
         self.buffer.truncate(record.key.start);
     }
 
-    /// Saves a copy of a collection that is about to be moved to another key.
-    pub(crate) fn save_copy(&mut self, keyspace: &mut Keyspace, key: Key<'_>, kind: Kind) {
-        if !self.has_whole(key.bytes)
-            && let (record, Some(at)) = self.new_record(keyspace, key)
-        {
-            self.push_collection(record, kind, keyspace.entry(at).fields_unchecked());
+    /// Saves that a key is about to be renamed. The destination must have been saved already.
+    fn save_source(&mut self, keyspace: &mut Keyspace, from: &[u8], to: &[u8]) {
+        let (record, _) = self.new_record(keyspace, Key { bytes: from, hash: keyspace.hash(from) });
+        let before = Before::Renamed(self.store(to));
+        self.records.push(Record { before, ..record });
+        // The value must be as it is now when it is renamed back, so later changes cannot rely on earlier records.
+        if let Some(saved) = &mut self.saved {
+            for key in [from, to] {
+                saved.keys.remove(key);
+                saved.parts.remove(key);
+            }
         }
     }
 
@@ -264,6 +280,10 @@ impl UndoLog {
             Before::Table(kind, table) => {
                 self.push_collection(record, kind, Fields::Table(&table));
                 return 0;
+            }
+            Before::Renamed(to) => {
+                store.rename(store.key(&self.buffer[to]), key);
+                0
             }
             Before::Absent if found.is_some() => {
                 store.delete(key);

@@ -14,6 +14,9 @@ use crate::{Context, Discarded, Effect, Journal, Shard};
 /// How many keys a walk over all of them takes at a time.
 const STRIDE: usize = 1024;
 
+/// How many keys a walk takes at a time if it needs only a few.
+const MIN_STRIDE: usize = 16;
+
 /// What the keys of a tenant may take whose databases are swapped: all are written anew in one step.
 const SWAPPED_BYTES: u64 = 16 << 20;
 
@@ -46,8 +49,8 @@ fn collect(
     accept: impl Fn(&[u8]) -> bool,
 ) -> Vec<Bytes> {
     let (mut keys, mut from) = (Vec::new(), Some(from));
-    while let Some(position) = from.filter(|_| keys.len() < limit && store.keyspace.len_of(database) > 0) {
-        let page = store.keyspace.data().scan(position, STRIDE);
+    while let Some(position) = from.filter(|_| keys.len() < limit) {
+        let page = store.keyspace.scan(database, position, limit.clamp(MIN_STRIDE, STRIDE));
         let found =
             page.handles.into_iter().filter_map(|at| key_at(store, database, Place::from_bits(at), &accept));
         keys.extend(found.take(limit - keys.len()));
@@ -62,6 +65,11 @@ impl Shard {
         self.tenants.get(tenant).map_or(0, |keyspace| keyspace.len_of(database))
     }
 
+    /// Returns how many keys KEYS and FLUSHDB visit.
+    pub fn walk_len(&self, tenant: TenantId, database: Database) -> usize {
+        self.tenants.get(tenant).map_or(0, |keyspace| keyspace.walk_len(database))
+    }
+
     /// One step of SCAN: looks at about `options.count` keys from a position on.
     pub fn scan(
         &mut self,
@@ -72,7 +80,7 @@ impl Shard {
         effects: &mut dyn Journal,
     ) -> ScanPage {
         self.with_store(cx, effects, |store| {
-            let page = store.keyspace.data().scan(from, options.count);
+            let page = store.keyspace.scan(database, from, options.count);
             let keys = page.handles.into_iter().map(Place::from_bits).filter_map(|at| {
                 // An expired key that does not match stays, because another client may have locked it.
                 let is_wanted = options.matches_key(&store.entry(at))
@@ -84,7 +92,7 @@ impl Shard {
         })
     }
 
-    /// KEYS of one partition. Takes time in proportion to all its keys.
+    /// Executes KEYS for this partition.
     pub fn keys(
         &mut self,
         cx: &Context<'_>,
@@ -93,6 +101,7 @@ impl Shard {
         effects: &mut dyn Journal,
     ) -> Vec<Bytes> {
         self.with_store(cx, effects, |store| {
+            store.keyspace.list_if_small(database);
             collect(store, database, HashPosition::START, usize::MAX, |key| key_matches(pattern, key))
         })
     }
@@ -173,13 +182,14 @@ impl Shard {
     ) -> Option<Bytes> {
         self.with_store(cx, effects, |store| {
             let mut word = cx.rng;
-            for _ in 0..STRIDE {
+            let is_listed = store.keyspace.walk_len(database) < store.keyspace.len();
+            for _ in 0..if is_listed { 0 } else { STRIDE } {
                 word = predis_types::mix64(word);
                 if let Some(key) = key_at(store, database, store.keyspace.random(word)?, |_| true) {
                     return Some(key);
                 }
             }
-            // Nearly all keys are of other databases.
+            // A draw from all keys rarely finds one of a small database.
             let starts = [HashPosition::of_hash(word), HashPosition::START];
             starts.into_iter().find_map(|from| collect(store, database, from, 1, |_| true).pop())
         })

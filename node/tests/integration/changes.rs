@@ -51,6 +51,10 @@ fn all_effects() -> Vec<(Effect<&'static [u8]>, Kind)> {
             Effect::Edit { key, kind: hash, fields: b"f" },
             Kind::Edit(wire::Edit { key: name.clone(), kind: 1, fields: "f".into() }),
         ),
+        (
+            Effect::Rename { from: key, to: b"" },
+            Kind::Rename(wire::Rename { from: name.clone(), to: Bytes::new() }),
+        ),
         (Effect::Flush, Kind::Flush(wire::Flush {})),
     ]
 }

@@ -258,7 +258,7 @@ pub struct MissCost {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Effect {
-    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub kind: ::core::option::Option<effect::Kind>,
 }
 /// Nested message and enum types in `Effect`.
@@ -277,6 +277,8 @@ pub mod effect {
         Flush(super::Flush),
         #[prost(message, tag = "6")]
         Edit(super::Edit),
+        #[prost(message, tag = "7")]
+        Rename(super::Rename),
     }
 }
 /// Sets a key to a value.
@@ -332,6 +334,14 @@ pub struct Delete {
     /// Why the key was deleted: 0 for a command, 1 for expiry, 2 for eviction.
     #[prost(uint32, tag = "2")]
     pub reason: u32,
+}
+/// Moves a value and its expiry time to another key. It is sent from metadata version 9 on, and is never part of a backup.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rename {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub from: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub to: ::prost::bytes::Bytes,
 }
 /// Deletes all of the tenant's keys in the partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -34,6 +34,7 @@ fn apply(model: &mut Model, tenant: u32, kind: &Kind) {
         }
         Kind::Delete(delete) => drop(model.remove(&(tenant, delete.key))),
         Kind::Flush(_) => model.retain(|(of, _), _| *of != tenant),
+        Kind::Rename(_) => unreachable!("a backup has no renames"),
     }
 }
 

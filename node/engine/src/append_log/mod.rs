@@ -15,7 +15,7 @@ pub use status::{LoadProgress, LogFault, LogSettings, LogStatus, SyncPolicy};
 pub use write_gate::{ReadOnlyReason, WriteGate, WritePause};
 pub use writers::WriterCount;
 
-pub(crate) use stream::{LogStream, SnapshotProgress};
+pub(crate) use stream::LogStream;
 
 use parking_lot::Mutex;
 use predis_log::Payloads;

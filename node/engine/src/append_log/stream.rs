@@ -8,10 +8,9 @@
 
 use super::AppendLog;
 use parking_lot::MutexGuard;
-use predis_changes::{Changes, EncodedChange};
+use predis_changes::{Changes, EncodedChange, Pager};
 use predis_log::{Continuity, Record, RecoveredReplica, SnapshotStart};
 use predis_replica::{Cursor, Entries, EntryStore, PrimaryStream};
-use predis_shard::Unread;
 use predis_types::{PartitionId, Sequence, TenantId};
 use std::sync::{
     Arc,
@@ -106,14 +105,6 @@ impl AppendLog {
     }
 }
 
-/// Where a snapshot of the local shard continues.
-#[derive(Default)]
-pub(crate) struct SnapshotProgress {
-    pub(crate) cursor: Cursor,
-    /// The rest of the large collections on the last page.
-    pub(crate) unread: Vec<Unread>,
-}
-
 /// A replica's right to add records for its partition. Once another stream has replaced it, its methods do nothing.
 pub(crate) struct LogStream {
     log: Arc<AppendLog>,
@@ -126,7 +117,7 @@ pub(crate) struct LogStream {
     committed: Sequence,
     continuity: Continuity,
     /// The snapshot of the local shard that is in progress.
-    pub(crate) snapshot: Option<SnapshotProgress>,
+    pub(crate) snapshot: Option<Pager>,
 }
 
 impl LogStream {

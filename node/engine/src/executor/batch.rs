@@ -215,7 +215,7 @@ impl<'e> Batch<'e> {
         let scope = || LockScope::of([command.lock_target()]);
         let mut runs_long = false;
         let execute = |operation: &mut Operation<'_>| {
-            runs_long = command.runs_long(operation);
+            runs_long = command.runs_long(operation, database);
             if runs_long { Err(Rejection::WouldBlock) } else { command.execute(operation, database) }
         };
         let mut result = self.run(partition, command.writes(), scope, execute, || command.size_bytes());

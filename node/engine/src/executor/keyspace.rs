@@ -161,16 +161,16 @@ impl KeyspaceCommand {
         )
     }
 
-    /// Returns true if the command visits every key and the tenant has many keys in the partition.
-    pub(super) fn runs_long(&self, operation: &Operation<'_>) -> bool {
-        let visits_all = matches!(
-            self,
+    /// Returns true if the command visits many keys.
+    pub(super) fn runs_long(&self, operation: &Operation<'_>, database: Database) -> bool {
+        let visited = match self {
+            KeyspaceCommand::CountKeysInSlot(_) => operation.shard.len(operation.cx.tenant),
             KeyspaceCommand::Keys { .. }
-                | KeyspaceCommand::CountKeysInSlot(_)
-                | KeyspaceCommand::KeysInSlot { .. }
-                | KeyspaceCommand::FlushDatabase
-        );
-        visits_all && operation.shard.len(operation.cx.tenant) >= LONG_WORK
+            | KeyspaceCommand::KeysInSlot { .. }
+            | KeyspaceCommand::FlushDatabase => operation.shard.walk_len(operation.cx.tenant, database),
+            _ => 0,
+        };
+        visited >= LONG_WORK
     }
 
     /// Returns the total size of the keys and values that the command writes, in bytes.

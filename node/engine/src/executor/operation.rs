@@ -206,9 +206,9 @@ impl Operation<'_> {
         let mut seen = 0;
         while let changed @ [_, ..] = self.effects.recorded_from(seen) {
             seen += changed.len();
-            // An effect without a key is a flush, which concerns every key that a client is blocked on.
-            let keys: Option<Vec<Bytes>> = changed.iter().map(|effect| effect.key().cloned()).collect();
-            let mut keys = keys.unwrap_or_else(|| self.waiters.keys(self.cx.tenant));
+            // A flush concerns every key that a client is blocked on.
+            let mut keys =
+                predis_shard::changed_keys(changed).unwrap_or_else(|| self.waiters.keys(self.cx.tenant));
             keys.dedup();
             keys.iter().for_each(|key| self.wake_clients_of(key, own));
         }

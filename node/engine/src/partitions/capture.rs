@@ -64,7 +64,7 @@ impl ChangeCapture {
         }
     }
 
-    /// Like [`ChangeCapture::add`], for the changes that a replica has applied.
+    /// Like [`ChangeCapture::add`], for several changes.
     pub(crate) fn extend(&mut self, changes: &Changes) {
         if !self.overflowed {
             self.changes.append(changes, 0);
@@ -75,9 +75,14 @@ impl ChangeCapture {
     fn enforce_limit(&mut self) {
         let largest_bytes = self.changes.largest_bytes().max(self.largest_held_bytes);
         if self.pending_bytes() > self.limit_bytes.saturating_add(largest_bytes) {
-            self.overflowed = true;
-            self.changes = Changes::default();
+            self.overflow();
         }
+    }
+
+    /// Discards all changes, and ignores further ones.
+    pub(crate) fn overflow(&mut self) {
+        self.overflowed = true;
+        self.changes = Changes::default();
     }
 
     fn pending_bytes(&self) -> usize {

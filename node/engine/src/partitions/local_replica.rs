@@ -8,10 +8,10 @@ use super::{
     throttle::WriteThrottle, timestamp::Timestamp,
 };
 use crate::append_log::LogStream;
-use predis_changes::Changes;
+use predis_changes::{Change, Changes, Pager, absolute};
 use predis_policy::{PolicyClock, Pool};
 use predis_replica::{Cursor, Freshness, PrimaryStream, ReplicaStream};
-use predis_shard::{Context, Shard, Unread};
+use predis_shard::{Context, Shard};
 use predis_types::{PartitionId, Replica, Sequence, TenantId};
 use smallvec::SmallVec;
 use std::{
@@ -65,9 +65,9 @@ pub(crate) struct PrimaryState {
     /// When the in-sync set is next checked, in microseconds of the monotonic clock. `None` means that no check is
     /// scheduled; the next write, reply or metadata update schedules one if necessary.
     pub(crate) next_check_us: Option<u64>,
-    /// The remainders of large collections with which a page of a full sync starts. They are kept for the pages in flight,
-    /// which may be lost and read again, and for the page after them.
-    pub(crate) page_remainders: BTreeMap<PageId, Vec<Unread>>,
+    /// The state in which a page of a full sync starts. It is kept for the pages in flight, which may be lost and read again,
+    /// and for the page after them.
+    pub(crate) pagers: BTreeMap<PageId, Pager>,
     /// Until when the backlog is kept for a replica that has dropped out, in microseconds of the monotonic clock.
     pub(crate) backlog_until_us: Option<u64>,
     /// The replicas whose last reply was that they do not have enough free memory for a full sync.
@@ -92,7 +92,7 @@ impl PrimaryState {
             log_usage: LogUsage::default(),
             flow_control_above_bytes: 0,
             next_check_us: None,
-            page_remainders: BTreeMap::new(),
+            pagers: BTreeMap::new(),
             backlog_until_us: None,
             out_of_memory: BTreeSet::new(),
             replicas_synced: BTreeMap::new(),
@@ -273,6 +273,33 @@ impl LocalReplica {
     /// Returns the last entry that the append-only log has made durable, or `None` if the replica is not durable.
     pub(crate) fn synced(&self) -> Option<Sequence> {
         self.log.as_ref()?.synced()
+    }
+
+    /// Tells the full syncs and the log's snapshot of the renames in the change that the shard has applied last.
+    #[cold]
+    pub(crate) fn follow_renames(&mut self, change: &Change<'_>) {
+        if let Some(pager) = self.log.as_mut().and_then(|log| log.snapshot.as_mut()) {
+            pager.follow(&self.shard, change);
+        }
+        if let ReplicaRole::Primary(PrimaryState { pagers, stream, .. }) = &mut self.role {
+            pagers.retain(|id, _| stream.full_syncs().any(|(replica, _)| replica == id.replica));
+            pagers.values_mut().for_each(|pager| pager.follow(&self.shard, change));
+        }
+    }
+
+    /// Passes the changes that the shard has applied last to the backup and the snapshot that are reading it.
+    pub(crate) fn capture(&mut self, changes: &Changes, has_renames: bool) {
+        if self.captures_mut().is_empty() {
+            return;
+        }
+        let rewritten = has_renames.then(|| absolute(changes, &self.shard));
+        for capture in self.captures_mut() {
+            match &rewritten {
+                None => capture.extend(changes),
+                Some(Some(rewritten)) => capture.extend(rewritten),
+                Some(None) => capture.overflow(),
+            }
+        }
     }
 
     /// Returns whether the changes of a primary must be encoded: for the append-only log, a replica, the backlog or a backup.

@@ -4,10 +4,10 @@
 
 use super::{Replicas, retained::Retained};
 use crate::{
-    append_log::{LogSettings, LogStream, SnapshotProgress, WrittenPositions},
+    append_log::{LogSettings, LogStream, WrittenPositions},
     partitions::{Admission, LocalReplica, Partition, ReplicaRole},
 };
-use predis_changes::{Changes, page};
+use predis_changes::{Changes, Pager};
 use predis_log::{Continuity, SnapshotStart};
 use predis_replica::{Entries, EntryStore, Part, Received};
 use predis_types::{PartitionId, Sequence, lock};
@@ -286,19 +286,16 @@ impl Replicas {
         }
         let applied = replica.applied();
         let Some(stream) = &mut replica.log else { return SnapshotStep::Done };
-        let Some(SnapshotProgress { cursor, unread }) = &mut stream.snapshot else {
-            return SnapshotStep::Done;
-        };
+        let Some(pager) = &mut stream.snapshot else { return SnapshotStep::Done };
         let clocks = replica.pools.clocks(self.partitions.clock.mono_us());
         // Reading fails only if the device has failed, and then the node is about to exit.
-        let Ok((tenant, effects, next)) =
-            page(&replica.shard, *cursor, unread, self.replication.config.page_bytes, clocks)
+        let Ok((tenant, effects)) = pager.read(&replica.shard, self.replication.config.page_bytes, clocks)
         else {
             return SnapshotStep::Busy;
         };
-        match next {
-            Some(next) => *cursor = next,
-            None => stream.snapshot = None,
+        let next = pager.cursor();
+        if next.is_none() {
+            stream.snapshot = None;
         }
         let keys = Changes::of_page(tenant, replica.shard.time_ms(), &effects);
         let size_bytes = keys.size_bytes() as u64;
@@ -316,7 +313,7 @@ impl Replicas {
         if let Some(stream) = &mut replica.log {
             // The pages do not show these entries, although the replica has acknowledged them.
             stream.add_entries(start.applied, start.committed, unapplied);
-            stream.snapshot = Some(SnapshotProgress::default());
+            stream.snapshot = Some(Pager::default());
         }
     }
 }

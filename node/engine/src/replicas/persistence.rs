@@ -10,9 +10,9 @@ use crate::{
     replication::{EffectBuffer, EffectForms},
 };
 use bytes::Bytes;
-use predis_changes::{ChangeError, encode_page, page, read, with_shifted_expiry};
-use predis_replica::{Cursor, Freshness, ReplicaStream};
-use predis_shard::{DeviceFailed, Loaded, Unread};
+use predis_changes::{ChangeError, Pager, encode_page, read, with_shifted_expiry};
+use predis_replica::{Freshness, ReplicaStream};
+use predis_shard::{DeviceFailed, Loaded};
 use predis_types::{PartitionId, TenantId, lock};
 
 impl Replicas {
@@ -29,25 +29,18 @@ impl Replicas {
         Some(saved)
     }
 
-    /// Returns the page of a retained replica that starts at `from`, and the cursor of the next page if there is one. The
-    /// page is an encoded change with wall-clock expiry times. `unread` carries partly read collections from one call to the
-    /// next.
+    /// Returns the next page of a retained replica, as an encoded change with wall-clock expiry times, or `None` after the last.
     ///
     /// # Errors
     /// Fails if a value cannot be read from the device.
-    pub fn saved_page(
-        &self,
-        id: PartitionId,
-        from: Cursor,
-        unread: &mut Vec<Unread>,
-    ) -> Result<(Bytes, Option<Cursor>), DeviceFailed> {
+    pub fn saved_page(&self, id: PartitionId, pager: &mut Pager) -> Result<Option<Bytes>, DeviceFailed> {
         let retained = lock(&self.retained);
-        let Some(Retained { replica, .. }) = retained.get(&id) else { return Ok((Bytes::new(), None)) };
+        let found = retained.get(&id).filter(|_| pager.cursor().is_some());
+        let Some(Retained { replica, .. }) = found else { return Ok(None) };
         let now = self.partitions.now();
         let clocks = replica.pools.clocks(now.mono_us);
-        let (tenant, effects, next) =
-            page(&replica.shard, from, unread, self.replication.config.page_bytes, clocks)?;
-        Ok((with_shifted_expiry(encode_page(tenant, 0, &effects), now.steady.wall_ahead_ms), next))
+        let (tenant, effects) = pager.read(&replica.shard, self.replication.config.page_bytes, clocks)?;
+        Ok(Some(with_shifted_expiry(encode_page(tenant, 0, &effects), now.steady.wall_ahead_ms)))
     }
 
     /// Retains an empty replica for [`Replicas::load`] to fill. Does nothing if a replica that is at least as advanced is

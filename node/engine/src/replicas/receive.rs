@@ -10,7 +10,7 @@ use crate::{
     replication::{PartitionUpdate, ReplicaReply},
     steady::SteadyTimestamp,
 };
-use predis_changes::{ChangeError, Changes, StoredChange};
+use predis_changes::{ChangeError, Changes, StoredChange, restrict};
 use predis_replica::{Cursor, EntryStore, Part, may_replicate};
 use predis_shard::{Discarded, Effect, Value};
 use predis_types::{
@@ -25,6 +25,7 @@ pub(super) struct Applied {
     effects: u64,
     /// The tenant, if the change has removed all of its keys.
     flushed: Option<TenantId>,
+    has_renames: bool,
 }
 
 impl Replicas {
@@ -90,10 +91,12 @@ impl Replicas {
         self.replication.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
         let mut last_error = None;
         let mut effects = 0;
+        let mut has_renames = false;
         for change in received.apply.iter() {
             match self.apply(replica, change, cursor, now, rng) {
                 Ok(applied) => {
                     effects += applied.effects;
+                    has_renames |= applied.has_renames;
                     if let Some(tenant) = applied.flushed {
                         self.partitions.flushes.report(Flush { tenant, partition: Some(id), reply: None });
                     }
@@ -102,7 +105,7 @@ impl Replicas {
             }
         }
         self.replication.counts.applied_effects.fetch_add(effects, Relaxed);
-        replica.captures_mut().iter_mut().for_each(|capture| capture.extend(&received.apply));
+        replica.capture(&received.apply, has_renames);
         if received.page
             && let Some(header) = part.page
             && let Some(page) = &page
@@ -250,27 +253,30 @@ impl Replicas {
         let now = Timestamp { steady: SteadyTimestamp { steady_ms: change.at_ms, ..now.steady }, ..now };
         let (shard, cx) = replica.shard_and_context(change.tenant, pool, now, rng);
         let max_effects = if planted::active(Bug::ChangeTorn) { 1 } else { usize::MAX };
-        for (index, effect) in change.effects.iter().enumerate().take(max_effects) {
-            let is_in_later_page = |cursor: Cursor| {
-                let position = effect.key().map(|key| shard.position(key).bits());
-                position.is_some_and(|position| Cursor { tenant: change.tenant, position } >= cursor)
+        for effect in change.effects.iter().take(max_effects) {
+            let effect =
+                sync_cursor.map_or(Some(*effect), |cursor| restrict(*effect, cursor, shard, change.tenant));
+            let Some(effect) = effect else { continue };
+            // A long string shares its buffer with the change where possible, instead of being copied.
+            let shared_value = match effect {
+                Effect::Set { value: Value::String(value), .. } => share(value),
+                _ => None,
             };
-            if !sync_cursor.is_some_and(is_in_later_page)
-                && !shard.apply_renaming(&cx, &change.effects[index..])
-            {
-                // A long string shares its buffer with the change where possible, instead of being copied.
-                let shared_value = match effect {
-                    Effect::Set { value: Value::String(value), .. } => share(value),
-                    _ => None,
-                };
-                shard.apply(&cx, effect, shared_value);
-            }
+            shard.apply(&cx, &effect, shared_value);
         }
         change.apply_profiles(shard, &cx);
         if shard.has_exports() {
             shard.end_change(change.tenant);
         }
+        let has_renames = change.renames().next().is_some();
+        if has_renames {
+            replica.follow_renames(&change);
+        }
         let has_flushed = change.effects.iter().any(|effect| matches!(effect, Effect::Flush));
-        Ok(Applied { effects: change.effects.len() as u64, flushed: has_flushed.then_some(change.tenant) })
+        Ok(Applied {
+            effects: change.effects.len() as u64,
+            flushed: has_flushed.then_some(change.tenant),
+            has_renames,
+        })
     }
 }

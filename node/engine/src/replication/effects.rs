@@ -83,7 +83,7 @@ const KIND_NAMES: [&str; 7] = ["set", "write", "expire", "deleted", "expired", "
 /// Returns the index of an effect's kind in [`KIND_NAMES`].
 fn kind_index(effect: &Effect<&[u8]>) -> usize {
     match effect {
-        Effect::Set { .. } => 0,
+        Effect::Set { .. } | Effect::Rename { .. } => 0,
         Effect::Write { .. } | Effect::Edit { .. } => 1,
         Effect::Expire { .. } => 2,
         Effect::Delete { reason: DeleteReason::Deleted, .. } => 3,

@@ -60,16 +60,15 @@ fn has_remote_replica(primary: &PrimaryState) -> bool {
 }
 
 impl Replication {
-    /// Passes a change to the partition's readers, and charges it to the throttle. Returns the delay for its writer, if any.
+    /// Charges a change to the throttle. Returns the delay for its writer, if any.
     #[cold]
-    pub(super) fn capture_and_charge(
+    pub(super) fn charge(
         &self,
         partition: PartitionId,
         primary: &mut PrimaryState,
         change: &EncodedChange<'_>,
         now_us: u64,
     ) -> Option<WriteDelay> {
-        primary.captures.iter_mut().for_each(|capture| capture.add(change));
         self.record_link_progress(primary, now_us);
         primary.stream.trim(now_us);
         self.report_log(primary, now_us);

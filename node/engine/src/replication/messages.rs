@@ -6,9 +6,9 @@
 use super::primary::Replication;
 use crate::partitions::{LocalReplica, LockedPartition, PageId, Partition, ReplicationQueue};
 use bytes::Bytes;
-use predis_changes::{Changes, encode_page, page};
+use predis_changes::{Changes, Pager, encode_page};
 use predis_replica::{Ack, Cursor, Decision, EntryStore, Part, decide};
-use predis_shard::{DeviceFailed, Effect, Effects, Unread};
+use predis_shard::{DeviceFailed, Effect, Effects};
 use predis_types::{Epoch, PartitionId, TenantId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -108,44 +108,29 @@ pub enum ReplicaReply {
     DiskBusy,
 }
 
-/// A page of a full sync to which more keys can be added while the partition stays locked.
-struct GrowingPage<'a> {
-    tenant: TenantId,
-    effects: &'a mut Effects,
-    /// Where the keys after the page begin.
-    next: &'a mut Option<Cursor>,
-    /// The remainders of the page's large collections, which must be sent before any further key.
-    unread: &'a mut Vec<Unread>,
-}
-
-impl GrowingPage<'_> {
-    /// Adds the tenant's next keys until the page has half of `page_bytes` or [`MAX_PAGE_KEYS`] keys.
-    fn fill(self, replica: &LocalReplica, page_bytes: u64, now_us: u64) -> Result<(), DeviceFailed> {
-        let mut size_bytes = page_size_bytes(self.effects) as u64;
-        while let Some(from) = self.next.filter(|from| from.tenant == self.tenant)
-            && self.unread.is_empty()
-            && self.effects.len() < MAX_PAGE_KEYS
-            && size_bytes < page_bytes / 2
-        {
-            let mut unread = Vec::new();
-            let (tenant, effects, next) = page(
-                &replica.shard,
-                from,
-                &mut unread,
-                page_bytes - size_bytes,
-                replica.pools.clocks(now_us),
-            )?;
-            // A page has the keys of one tenant.
-            if tenant != self.tenant {
-                break;
-            }
-            size_bytes += page_size_bytes(&effects) as u64;
-            self.effects.append(effects);
-            *self.next = next;
-            *self.unread = unread;
-        }
-        Ok(())
+/// Reads the next page of a full sync. If `may_grow`, adds further pages of the same tenant until it has half of `page_bytes`
+/// or [`MAX_PAGE_KEYS`] keys.
+fn read_page(
+    pager: &mut Pager,
+    replica: &LocalReplica,
+    page_bytes: u64,
+    may_grow: bool,
+    now_us: u64,
+) -> Result<(TenantId, Effects), DeviceFailed> {
+    // Profiles belong to the first effects of a page, so no key may follow the piece of a collection.
+    let may_grow = may_grow && pager.unread().is_empty();
+    let (tenant, mut effects) = pager.read(&replica.shard, page_bytes, replica.pools.clocks(now_us))?;
+    let mut size_bytes = page_size_bytes(&effects) as u64;
+    while may_grow
+        && pager.has_more_keys(&replica.shard, tenant)
+        && effects.len() < MAX_PAGE_KEYS
+        && size_bytes < page_bytes / 2
+    {
+        let (_, more) = pager.read(&replica.shard, page_bytes - size_bytes, replica.pools.clocks(now_us))?;
+        size_bytes += page_size_bytes(&more) as u64;
+        effects.append(more);
     }
+    Ok((tenant, effects))
 }
 
 /// Returns the size of the keys and values in a page, in bytes.
@@ -260,33 +245,26 @@ impl Replication {
 
         // Read the page under the same lock as the log entries, so that it shows the shard as of the last of those entries.
         let started_us = self.partitions.clock.mono_us();
-        // A large collection spans several pages. The remainders with which this page starts are kept, because the page has
-        // to be read again if it is lost. So are those of the pages in flight, and the replica's others are obsolete.
+        // The pager with which this page starts is kept, because the page has to be read again if it is lost. So are those of
+        // the pages in flight, and the replica's others are obsolete.
         let unacknowledged = replica.as_primary_mut()?.stream.acknowledged_pages(target)..=head.index;
         let page_id = PageId { replica: target, sync: head.sync_id, index: head.index };
-        let saved_remainders = &mut replica.as_primary_mut()?.page_remainders;
-        saved_remainders.retain(|saved_id, _| {
+        let pagers = &mut replica.as_primary_mut()?.pagers;
+        pagers.retain(|saved_id, _| {
             saved_id.replica != target
                 || saved_id.sync == head.sync_id && unacknowledged.contains(&saved_id.index)
         });
-        let mut remainders = saved_remainders.get(&page_id).cloned().unwrap_or_default();
+        let mut pager = pagers.get(&page_id).cloned().unwrap_or_default();
+        debug_assert_eq!(pager.cursor(), Some(head.from), "only the first page has no saved pager");
         // There is one page in a message, so pages grow with the changes beside them. Otherwise a sync under heavy writes would
         // transfer the partition many times over as changes.
         let change_bytes = update.part.entries.payloads().size_bytes() as u64;
         let page_bytes = self.config.bytes_of_page(head.index).max((change_bytes / 2).min(MAX_PAGE_BYTES));
         // Reading fails only if the device has failed, and then the node is about to exit.
-        let (tenant, mut effects, mut next) =
-            page(&replica.shard, head.from, &mut remainders, page_bytes, replica.pools.clocks(started_us))
-                .ok()?;
-        if page_bytes > self.config.page_bytes {
-            let page =
-                GrowingPage { tenant, effects: &mut effects, next: &mut next, unread: &mut remainders };
-            page.fill(replica, page_bytes, started_us).ok()?;
-        }
-        if !remainders.is_empty() {
-            let next_page_id = PageId { index: head.index + 1, ..page_id };
-            replica.as_primary_mut()?.page_remainders.insert(next_page_id, remainders);
-        }
+        let may_grow = page_bytes > self.config.page_bytes;
+        let (tenant, effects) = read_page(&mut pager, replica, page_bytes, may_grow, started_us).ok()?;
+        let next = pager.cursor();
+        replica.as_primary_mut()?.pagers.insert(PageId { index: head.index + 1, ..page_id }, pager);
         let at_ms = replica.shard.time_ms();
         replica.as_primary_mut()?.stream.record_page_end(target, head, next);
         drop(locked);

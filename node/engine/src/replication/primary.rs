@@ -13,7 +13,7 @@ use super::{
 use crate::partitions::{
     LocalReplica, LogTotals, Partitions, PrimaryState, ReplicaRole, ReplicationQueue, WriteThrottle,
 };
-use predis_changes::{ChangeEncoder, Changes};
+use predis_changes::{ChangeEncoder, Changes, EncodedChange};
 use predis_replica::{Cursor, PrimaryStream, StreamConfig};
 use predis_shard::{POSITION_BITS, Shard};
 use predis_types::{Epoch, NodeId, PartitionId, Replica, Sequence, lock};
@@ -131,6 +131,15 @@ pub struct Replication {
     pub(super) full_sync_limiter: RateLimiter,
 }
 
+/// Tells everything that is reading a primary in pages of a change with renames.
+#[cold]
+fn pass_renames_to_readers(replica: &mut LocalReplica, change: &EncodedChange<'_>) {
+    let mut changes = Changes::default();
+    changes.push(change);
+    changes.iter().flat_map(|change| change.read(0)).for_each(|change| replica.follow_renames(&change));
+    replica.capture(&changes, true);
+}
+
 impl Replication {
     /// Creates the state of a node that has no replicas yet. If there is a `sink`, it receives the effects of operations.
     /// The counters continue from those of the `previous` incarnation.
@@ -229,19 +238,26 @@ impl Replication {
             replica.shard.end_change(tenant);
             replica.update_snapshot_backlog();
         }
+        // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
+        static EMPTY_DRAFT: ChangeEncoder = ChangeEncoder::new();
+        let draft = effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT);
+        let change = || draft.as_change(tenant, at_ms);
+        if draft.has_renames() {
+            pass_renames_to_readers(replica, &change());
+        }
         let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
         debug_assert!(
             primary.stream.waits_for_disk() || !self.partitions.log.settings().syncs_before_commit(),
             "under `appendfsync always`, every primary must sync before it commits"
         );
 
-        // The effects were not encoded if no replica or backup needs them. The log still advances its sequence number.
-        static EMPTY_DRAFT: ChangeEncoder = ChangeEncoder::new();
-        let change = || effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT).as_change(tenant, at_ms);
         primary.stream.append(at_us, |changes| changes.push(&change()));
         let mut delay = None;
         if needs_flow_control(primary) {
-            delay = self.capture_and_charge(id, primary, &change(), at_us);
+            if !draft.has_renames() {
+                primary.captures.iter_mut().for_each(|capture| capture.add(&change()));
+            }
+            delay = self.charge(id, primary, &change(), at_us);
         }
         if let Some(log) = &mut replica.log {
             log.add_change(&primary.stream, &change());

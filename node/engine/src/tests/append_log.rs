@@ -97,36 +97,55 @@ fn contents(rig: &Rig) -> Vec<Came> {
     lines.map(|line| rig.call(&line)).collect()
 }
 
+/// Runs a full sync and a compaction of both nodes' logs, with a `write` before each step, and compares what the logs recover.
+async fn assert_recovered<T: PartialEq>(
+    seed: u64,
+    fill: impl Fn(&Rig, &mut SplitMix64),
+    write: impl Fn(&Rig, &mut SplitMix64),
+    contents: impl Fn(&Rig) -> T,
+) {
+    let mut rng = SplitMix64::new(seed);
+    let mut nodes = [Logged::primary(SyncPolicy::No).await, Logged::new(OTHER, SyncPolicy::No).await];
+    fill(&nodes[0].rig, &mut rng);
+    for node in &nodes {
+        node.rig.hold(0, Some(ME), 1, Members { assigned: [ME, OTHER].into(), ..members(2, &[ME]) });
+    }
+    // The compactions begin in the middle of the replica's full sync.
+    replicate(&nodes[0].rig, &nodes[1].rig, 3);
+    for node in &mut nodes {
+        node.sync().await;
+        node.files.rotate().await.unwrap();
+        node.rig.engine.log.begin_generation();
+    }
+    let mut steps = Vec::new();
+    while !steps.ends_with(&[SnapshotStep::Done; 2]) {
+        write(&nodes[0].rig, &mut rng);
+        replicate(&nodes[0].rig, &nodes[1].rig, 1);
+        steps.extend(nodes.iter().map(|node| node.rig.engine.replicas.continue_log_snapshot(PARTITION)));
+    }
+    assert!(steps.contains(&SnapshotStep::Syncing) && steps.len() > 20, "{steps:?}");
+    let expected = contents(&nodes[0].rig);
+    for node in &mut nodes {
+        node.sync().await;
+        assert!(contents(&node.resume().await) == expected, "seed {seed}, with the old segment");
+        node.files.drop_old_segments().await.unwrap().await.unwrap();
+        assert!(contents(&node.resume().await) == expected, "seed {seed}, from the snapshot");
+    }
+}
+
 #[tokio::test]
 async fn full_syncs_and_compactions_under_writes_are_recovered_exactly() {
+    let writes =
+        |count| move |rig: &Rig, rng: &mut SplitMix64| (0..count).for_each(|_| write_randomly(rig, rng));
     for seed in 0..2 {
-        let mut rng = SplitMix64::new(seed);
-        let mut nodes = [Logged::primary(SyncPolicy::No).await, Logged::new(OTHER, SyncPolicy::No).await];
-        (0..3000).for_each(|_| write_randomly(&nodes[0].rig, &mut rng));
-        for node in &nodes {
-            node.rig.hold(0, Some(ME), 1, Members { assigned: [ME, OTHER].into(), ..members(2, &[ME]) });
-        }
-        // The compactions begin in the middle of the replica's full sync.
-        replicate(&nodes[0].rig, &nodes[1].rig, 3);
-        for node in &mut nodes {
-            node.sync().await;
-            node.files.rotate().await.unwrap();
-            node.rig.engine.log.begin_generation();
-        }
-        let mut steps = Vec::new();
-        while !steps.ends_with(&[SnapshotStep::Done; 2]) {
-            (0..20).for_each(|_| write_randomly(&nodes[0].rig, &mut rng));
-            replicate(&nodes[0].rig, &nodes[1].rig, 1);
-            steps.extend(nodes.iter().map(|node| node.rig.engine.replicas.continue_log_snapshot(PARTITION)));
-        }
-        assert!(steps.contains(&SnapshotStep::Syncing) && steps.len() > 20, "{steps:?}");
-        let expected = contents(&nodes[0].rig);
-        for node in &mut nodes {
-            node.sync().await;
-            assert!(contents(&node.resume().await) == expected, "seed {seed}, with the old segment");
-            node.files.drop_old_segments().await.unwrap().await.unwrap();
-            assert!(contents(&node.resume().await) == expected, "seed {seed}, from the snapshot");
-        }
+        assert_recovered(seed, writes(3000), writes(20), contents).await;
+    }
+}
+
+#[tokio::test]
+async fn full_syncs_and_compactions_under_renames_are_recovered_exactly() {
+    for seed in 0..3 {
+        assert_recovered(seed, |rig, _| collections::fill_swapped(rig), collections::swap, Rig::sorted).await;
     }
 }
 

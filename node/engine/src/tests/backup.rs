@@ -60,6 +60,7 @@ impl Rebuilt {
             pool: &self.pool,
             source: predis_shard::Source::ANONYMOUS,
         };
+        assert_eq!(change.renames().count(), 0, "a backup and saved keys have only absolute effects");
         change.effects.iter().for_each(|effect| self.shard.apply(&cx, effect, None));
     }
 
@@ -397,6 +398,38 @@ async fn changes_may_come_between_the_pieces_of_a_large_collection() {
         assert!(collections::sorted(&observed.rebuilt.shard) == rig.sorted(), "seed {seed}");
         assert!(kind != ReaderKind::Snapshot || observed.interleaved_chunks > 3, "seed {seed}");
     }
+}
+
+#[tokio::test]
+async fn keys_that_are_renamed_during_a_read_are_read_under_their_last_names() {
+    for seed in 0..9 {
+        let kind = [ReaderKind::Snapshot, ReaderKind::StreamedBackup, ReaderKind::BufferedBackup][seed % 3];
+        let rig = Rig::new(1);
+        let mut rng = SplitMix64::new(seed as u64);
+        collections::fill_swapped(&rig);
+        let observed = read_while(&rig, kind, usize::MAX, || collections::swap(&rig, &mut rng));
+        assert!(collections::sorted(&observed.rebuilt.shard) == rig.sorted(), "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn a_replica_is_saved_while_it_applies_renames() {
+    let pair = replication::Pair::new();
+    let mut rng = SplitMix64::new(1);
+    pair.tell(|| false);
+    collections::fill_swapped(&pair.first);
+    pair.tell(|| false);
+    let (mut reader, _) = pair.second.engine.backup.snapshot_local(PARTITION).unwrap();
+    let mut rebuilt = Rebuilt::new();
+    for _ in 0..15 {
+        rebuilt.take(reader.next().await.unwrap().unwrap());
+        collections::swap(&pair.first, &mut rng);
+        pair.tell(|| false);
+    }
+    while let Some(chunk) = reader.next().await {
+        rebuilt.take(chunk.unwrap());
+    }
+    assert!(collections::sorted(&rebuilt.shard) == pair.first.sorted());
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Collections among members of two versions, and within a budget.
 
 use super::*;
+use predis_shard::Value;
+use predis_types::Rng;
 use predis_types::packed::{Unpack, pack};
 
 #[test]
@@ -48,7 +50,7 @@ fn a_turn_that_went_over_a_large_collection_is_over() {
     rig.engine.executor.set_metadata_version(5);
     rig.call(&(0..20_000).fold("SADD s".to_owned(), |line, member| line + " " + &member.to_string()));
     for (line, is_over) in
-        [("SSCAN s 0", false), ("SINTER s none", false), ("SMEMBERS s", true), ("RENAME s t", true)]
+        [("SSCAN s 0", false), ("SINTER s none", false), ("SMEMBERS s", true), ("COPY s t", true)]
     {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let mut turn = rig.engine.executor.batch(Caller::new(TENANT, Protocol::Resp2), 0);
@@ -95,11 +97,51 @@ pub(super) fn churn(rig: &Rig, way: u64, number: u64) {
     );
 }
 
-/// A shard's collections with their expiry, their fields sorted.
+/// The number of keys among which [`swap`] renames.
+const SWAPPED_KEYS: u64 = 24;
+
+/// Fills the keys that [`swap`] uses with collections of several pages, and with long strings.
+pub(super) fn fill_swapped(rig: &Rig) {
+    (0..SWAPPED_KEYS).for_each(|key| rebuild(rig, key, key));
+}
+
+fn rebuild(rig: &Rig, key: u64, number: u64) {
+    let elements = |count| (0..count).map(|at| format!(" {at} {:0900}", number + at)).collect::<String>();
+    let line = match number % 4 {
+        0 => format!("HSET s{key}{}", elements(150)),
+        1 => format!("RPUSH s{key}{}", elements(150)),
+        2 => format!("ZADD s{key}{}", elements(10)),
+        _ => format!("SET s{key} {number:05000}"),
+    };
+    rig.ask(0, commands(&[&format!("DEL s{key}"), &line]));
+}
+
+/// Renames one of those keys to another, or changes one.
+pub(super) fn swap(rig: &Rig, rng: &mut SplitMix64) {
+    let [key, other] = [(); 2].map(|()| rng.below(SWAPPED_KEYS));
+    let number = rng.below(150);
+    let lines = match rng.below(10) {
+        0 | 1 => return rebuild(rig, key, number),
+        2 => [format!("HSET s{key} {number} new"), format!("RPOP s{key}"), format!("APPEND s{key} x")],
+        3 => [format!("HDEL s{key} {number}"), format!("LPUSH s{key} x"), format!("EXPIRE s{key} 1{number}")],
+        _ => [
+            format!("RENAME s{key} spare"),
+            format!("RENAME s{other} s{key}"),
+            format!("RENAME spare s{other}"),
+        ],
+    };
+    rig.ask(0, commands(&lines.each_ref().map(String::as_str)));
+}
+
+/// Returns a shard's keys with their expiry times and values. The fields of collections are sorted.
 pub(super) fn sorted(shard: &predis_shard::Shard) -> Vec<(bytes::Bytes, Option<u64>, Vec<u8>)> {
     let entries = shard.iterate(TENANT, Default::default(), usize::MAX, u64::MAX).unwrap().entries;
     let fields = |packed: &[u8]| pack(Unpack(packed).collect::<std::collections::BTreeSet<_>>());
-    entries.into_iter().map(|entry| (entry.key, entry.expire_at_ms, fields(entry.value.parts().1))).collect()
+    let value = |value: &Value| match value {
+        Value::String(string) => string.to_vec(),
+        Value::Collection(_, packed) => fields(packed),
+    };
+    entries.into_iter().map(|entry| (entry.key, entry.expire_at_ms, value(&entry.value))).collect()
 }
 
 impl Rig {
@@ -110,7 +152,7 @@ impl Rig {
 
 /// Backs up a hash of `len` fields, where one value may have 1000. Returns the number of fields on each page.
 fn fields_by_page(len: u32) -> Vec<usize> {
-    use predis_shard::{Context, Effect, KeyHasher, Limit, Shard, Tuning, Value};
+    use predis_shard::{Context, Effect, KeyHasher, Limit, Shard, Tuning};
     let tuning = Tuning::with_base_limit(Limit { fields: 1000, bytes: 1 << 20 });
     let mut shard =
         Shard::new(PartitionId(0), KeyHasher::new([1, 2])).with_tuning(std::sync::Arc::new(tuning));
@@ -130,12 +172,11 @@ fn fields_by_page(len: u32) -> Vec<usize> {
     shard.apply(&cx, &Effect::Set { key: &b"hash"[..], value, expire_at_ms: None }, None);
 
     let mut assembler = predis_changes::PageAssembler::default();
-    let mut unread = Vec::new();
-    let mut cursor = Some(predis_replica::Cursor::default());
+    let mut pager = predis_changes::Pager::default();
     let mut counts = Vec::new();
-    while let Some(from) = cursor {
-        let (_, effects, next) = predis_changes::page(&shard, from, &mut unread, 4096, |_| None).unwrap();
-        for effect in assembler.add(effects, &unread) {
+    while pager.cursor().is_some() {
+        let (_, effects) = pager.read(&shard, 4096, |_| None).unwrap();
+        for effect in assembler.add(effects, pager.unread()) {
             match effect {
                 Effect::Set { value, .. } if counts.is_empty() => {
                     counts.push(Unpack(value.parts().1).count())
@@ -144,7 +185,6 @@ fn fields_by_page(len: u32) -> Vec<usize> {
                 other => panic!("unexpected {other:?}"),
             }
         }
-        cursor = next;
     }
     counts
 }

@@ -338,6 +338,27 @@ fn large_collections_are_copied_in_pieces_while_they_change_and_calls_are_lost()
 }
 
 #[test]
+fn a_full_sync_ends_with_every_key_while_keys_are_renamed_and_messages_are_lost() {
+    for seed in 0..12 {
+        let pair = Pair::new();
+        let mut rng = SplitMix64::new(seed);
+        pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
+        collections::fill_swapped(&pair.first);
+        pair.agree(ME, 2, members(2, &[ME]));
+        let is_synced = || pair.second.engine.replication.counts().received_full_syncs.load(Relaxed) > 0;
+        pair.tell(|| {
+            if !is_synced() && predis_types::Rng::below(&mut rng, 6) == 0 {
+                collections::swap(&pair.first, &mut rng);
+            }
+            predis_types::Rng::below(&mut rng, 8) == 0
+        });
+        assert!(is_synced(), "seed {seed}");
+        pair.fail_over();
+        assert!(pair.second.sorted() == pair.first.sorted(), "seed {seed}");
+    }
+}
+
+#[test]
 fn one_partition_may_use_the_nodes_whole_backlog_budget() {
     // An eighth of the node's memory is 128 MiB or 32 MiB, and the replica misses 80 MiB.
     for (memory_bytes, needs_full_sync) in [(1 << 30, false), (256 << 20, true)] {

@@ -12,11 +12,11 @@ use super::{
     write::{Purpose, SnapshotError, carry_over, erase, not_replaced, take_snapshot},
 };
 use crate::NodeStorage;
+use predis_changes::Pager;
 use predis_engine::{ReadOnlyReason, SavedReplica};
 use predis_io::Pending;
 use predis_leader::regions;
 use predis_meta::PartitionState;
-use predis_replica::Cursor;
 use predis_types::{
     PartitionId, TenantId,
     planted::{self, Bug},
@@ -141,14 +141,11 @@ async fn save_retained(
 async fn write_retained(serving: &NodeStorage, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
     let replicas = &serving.engine.replicas;
     let Some(saved) = replicas.begin_saving(id) else { return Ok(()) };
-    let mut next_cursor = Some(Cursor::default());
-    let mut unread = Vec::new();
-    while let Some(cursor) = next_cursor {
-        let (change, next) = replicas
-            .saved_page(id, cursor, &mut unread)
-            .map_err(|_| io::Error::other("the device has failed"))?;
+    let mut pager = Pager::default();
+    while let Some(change) =
+        replicas.saved_page(id, &mut pager).map_err(|_| io::Error::other("the device has failed"))?
+    {
         writer.add(id, &change).await?;
-        next_cursor = next;
     }
     writer.index.copies.push((id, saved));
     Ok(())

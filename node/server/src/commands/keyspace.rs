@@ -47,7 +47,7 @@ impl<'a> AllKeys<'a> {
         context.topology.load().owner(partition).is_some_and(|owner| owner.primary == Some(context.node()))
     }
 
-    /// Executes a command on one partition. Returns `None` if the partition has moved, and is therefore no longer covered.
+    /// Executes a command on one partition. Returns `None` at the cluster port if the partition has moved to another node.
     pub(super) async fn execute(
         &self,
         partition: PartitionId,

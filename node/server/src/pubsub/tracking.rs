@@ -192,7 +192,7 @@ impl Tracking {
         }
         let Some(mut table) = self.lock_table(partition) else { return };
         let mut keys_by_client: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
-        for key in effects.as_slice().iter().filter_map(Effect::key) {
+        for key in effects.as_slice().iter().flat_map(Effect::keys) {
             for id in table.remove(&(tenant, key.clone())) {
                 keys_by_client.entry(id).or_default().push(key.clone());
             }

@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn an_open_file_is_read_anew() {
+    fn an_open_file_is_read_from_its_start_each_time() {
         let uuid = ProcFile::new("/proc/sys/kernel/random/uuid");
         let read = || uuid.read(|text| Some(text.to_owned())).unwrap();
         assert_ne!(read(), read());

@@ -10,6 +10,7 @@ use predis_types::packed::Unpack;
 
 use super::{Fields, MAX_BYTES, MAX_FIELDS, Order, Pair};
 use crate::cost;
+use crate::entry::Entry;
 use crate::error::CommandError;
 use crate::types::Kind;
 
@@ -131,6 +132,11 @@ impl Limits {
         } else {
             Err(CommandError::Other("ERR the collection has reached the maximum size of a hash table"))
         }
+    }
+
+    /// Rejects a collection that is too large to be copied in one change.
+    pub(crate) fn ensure_copyable(self, entry: Entry<'_>) -> Result<(), CommandError> {
+        entry.form().kind().map_or(Ok(()), |kind| self.change(kind).ensure_whole(entry.fields_unchecked()))
     }
 
     /// Rejects a new collection that is too large to be set in one change.

@@ -98,18 +98,17 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
         let count = Leaf(&whole).len() as i64;
         return (Edited::Leaf(whole), count);
     }
-    // A field takes two packed bytes at least, so shorter edits always fit into a leaf.
     if before == 0
         && order == Order::Arrival
-        && fields.0.len() > 2 * LEAF_FIELDS
+        && exceeds_leaf(fields.clone())
         && let Some(table) = Table::compact_at_once(fields.clone(), hasher)
     {
         let count = table.len() as i64;
         return (Edited::Table(Box::new(table)), count);
     }
     let mut draft = Draft::new(leaf, INLINE_BYTES);
-    while let Some(field @ (name, value)) = fields.next() {
-        let is_long = value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES);
+    while let Some(field) = fields.next() {
+        let is_long = table::is_long(field);
         has_shrunk |= !is_long && put(&mut draft, field, order);
         if is_long || draft.exceeds(LEAF_FIELDS) {
             let mut table = Box::new(Table::of(draft.leaf(), order, hasher));
@@ -120,6 +119,13 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
     }
     let grown = draft.leaf().len() as i64 - before;
     (draft.finish(has_shrunk).map_or(Edited::InPlace, Edited::Leaf), grown)
+}
+
+/// Returns true if packed fields are too many or too large for a leaf.
+#[inline]
+fn exceeds_leaf(mut fields: Unpack<'_>) -> bool {
+    // A field takes two packed bytes at least.
+    fields.0.len() > INLINE_BYTES || fields.0.len() > 2 * LEAF_FIELDS && fields.nth(LEAF_FIELDS).is_some()
 }
 
 /// Returns the leaf that setting `fields` in an empty one gives, without moving its bytes for each of them. Returns `None` if

@@ -7,6 +7,7 @@
 //! | score   | a tree, whose leaves are searched for a name | a hash index, and a tree of scores  |
 
 use predis_policy::{MissCost, Rank};
+use predis_resp::parse_integer;
 use predis_types::packed::{Field, Unpack};
 
 use super::leaf::Leaf;
@@ -20,6 +21,9 @@ use crate::hashing::KeyHasher;
 use crate::record::{self, Form};
 use crate::same::same;
 
+/// The most fields that a compact table may have.
+const MAX_COMPACT_LEN: usize = 512;
+
 /// The most that the fields of a compact table may cost. Scans and transfers read such a table whole.
 const MAX_COMPACT_COST: u64 = 80 << 10;
 
@@ -32,6 +36,8 @@ pub(crate) struct Table {
     order: Order,
     hasher: KeyHasher,
     cost: u64,
+    /// The lowest [`max_compact_len`] of the fields that a compact table has had.
+    max_compact_len: u16,
 }
 
 pub(super) fn pair(data: &Data, at: Place) -> Pair<'_> {
@@ -39,61 +45,85 @@ pub(super) fn pair(data: &Data, at: Place) -> Pair<'_> {
     (entry.key(), entry.value())
 }
 
-/// Returns the most fields that a compact table may have. These are Redis's limits for its own compact encodings.
-fn max_compact_fields(order: Order) -> usize {
-    if order == Order::Score { 128 } else { 512 }
+/// Returns true if a field needs a hash index, because every edit of a neighbour in a leaf would copy it.
+pub(super) fn is_long((name, value): Field<'_>) -> bool {
+    value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES)
 }
 
-/// Returns true if a field needs a hash index, because every edit of a neighbour in a leaf would copy it.
-fn is_long((name, value): Field<'_>) -> bool {
-    value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES)
+/// Returns the most fields that a compact table may have once it includes `field`. The limits are those of Redis's compact
+/// encodings: the lower one applies to sorted sets, and to sets with a member that is not an integer.
+fn max_compact_len(order: Order, field @ (name, value): Field<'_>) -> usize {
+    match value {
+        _ if is_long(field) => 0,
+        _ if order == Order::Score => LEAF_FIELDS,
+        Some([]) if parse_integer(name).is_none() => LEAF_FIELDS,
+        _ => MAX_COMPACT_LEN,
+    }
+}
+
+/// The size of a compact table, and its limit.
+#[derive(Clone, Copy)]
+struct CompactSize {
+    len: usize,
+    max_len: usize,
+    cost: u64,
+}
+
+impl CompactSize {
+    /// Measures fields with different names. Returns `None` as soon as they need a hash index.
+    fn of<'f>(order: Order, mut fields: impl Iterator<Item = Field<'f>>) -> Option<CompactSize> {
+        let empty = CompactSize { len: 0, max_len: MAX_COMPACT_LEN, cost: 0 };
+        fields.try_fold(empty, |size, field @ (name, value)| {
+            let grown = CompactSize {
+                len: size.len + 1,
+                max_len: size.max_len.min(max_compact_len(order, field)),
+                cost: size.cost + cost::of_compact_field(name.len(), value.map_or(0, <[u8]>::len)),
+            };
+            grown.fits().then_some(grown)
+        })
+    }
+
+    fn fits(self) -> bool {
+        self.len <= self.max_len && self.cost <= MAX_COMPACT_COST
+    }
 }
 
 /// Returns what packed fields take if they are stored as a table.
 pub(crate) fn cost_as_table(order: Order, packed: &[u8]) -> u64 {
-    let sizes = || Unpack(packed).map(|(name, value)| (name.len(), value.map_or(0, <[u8]>::len)));
-    if order != Order::Name
-        && sizes().nth(max_compact_fields(order)).is_none()
-        && !Unpack(packed).any(is_long)
-    {
-        let cost =
-            sizes().map(|(name_bytes, value_bytes)| cost::of_compact_field(name_bytes, value_bytes)).sum();
-        if cost <= MAX_COMPACT_COST {
-            return cost;
-        }
-    }
-    sizes().map(|(name_bytes, value_bytes)| cost::of_field(order, name_bytes, value_bytes)).sum()
+    let cost_of = |(name, value): Field<'_>| cost::of_field(order, name.len(), value.map_or(0, <[u8]>::len));
+    let compact = (order != Order::Name).then(|| CompactSize::of(order, Unpack(packed))).flatten();
+    compact.map_or_else(|| Unpack(packed).map(cost_of).sum(), |size| size.cost)
 }
 
 impl Table {
     pub(crate) fn new(order: Order, hasher: KeyHasher) -> Table {
-        Table { hashed: None, tree: Tree::default(), order, hasher, cost: 0 }
+        Table {
+            hashed: None,
+            tree: Tree::default(),
+            order,
+            hasher,
+            cost: 0,
+            max_compact_len: MAX_COMPACT_LEN as u16,
+        }
     }
 
-    /// Creates a compact table for a whole hash or set, without a search for each field. Returns `None` if the fields fit into
-    /// a leaf, need a hash index, or include a removal or a name twice.
+    /// Creates a compact table for a whole hash or set, without a search for each field. Returns `None` if the fields need a
+    /// hash index, or include a removal or a name twice.
     pub(super) fn compact_at_once(fields: Unpack<'_>, hasher: KeyHasher) -> Option<Table> {
-        let mut pairs: Vec<Pair<'_>> = Vec::new();
-        let mut size_bytes = 0;
-        let mut table = Table::new(Order::Arrival, hasher);
-        for field @ (name, value) in fields {
-            let value = value?;
-            size_bytes += name.len() + value.len();
-            table.cost += cost::of_compact_field(name.len(), value.len());
-            pairs.push((name, value));
-            if is_long(field) || table.is_outgrown(pairs.len()) {
-                return None;
-            }
+        let mut pairs: Vec<Pair<'_>> = Vec::with_capacity(MAX_COMPACT_LEN);
+        let mut fields = fields.inspect(|(name, value)| pairs.extend(value.map(|value| (*name, value))));
+        let CompactSize { len, max_len, cost } = CompactSize::of(Order::Arrival, &mut fields)?;
+        // The fields of a copy are in order already.
+        if !pairs.is_sorted_by(|left, right| left.0 < right.0) {
+            pairs.sort_unstable_by_key(|(name, _)| *name);
+            pairs.dedup_by(|left, right| same(left.0, right.0));
         }
-        if pairs.len() <= LEAF_FIELDS && size_bytes <= INLINE_BYTES {
-            return None;
-        }
-        pairs.sort_unstable_by_key(|(name, _)| *name);
-        if pairs.windows(2).any(|two| same(two[0].0, two[1].0)) {
-            return None;
-        }
-        table.tree = Tree::from_sorted(&pairs);
-        Some(table)
+        (pairs.len() == len).then(|| Table {
+            tree: Tree::from_sorted(&pairs),
+            cost,
+            max_compact_len: max_len as u16,
+            ..Table::new(Order::Arrival, hasher)
+        })
     }
 
     /// Creates a table with the fields of a small collection.
@@ -107,6 +137,7 @@ impl Table {
         } else {
             Tree::from_leaf(leaf, order)
         };
+        leaf.pairs().for_each(|(name, value)| table.limit_compact_len((name, Some(value))));
         table.index_if_outgrown();
         table
     }
@@ -154,34 +185,28 @@ impl Table {
     /// Sets and removes fields. Returns the change in their number.
     pub(crate) fn put_all<'f>(&mut self, fields: impl Iterator<Item = Field<'f>> + Clone) -> i64 {
         let old_len = self.len();
-        if self.is_compact() && fields.clone().nth(max_compact_fields(self.order)).is_some() {
+        if self.is_compact() && fields.clone().nth(self.max_compact_len.into()).is_some() {
             self.build_index();
         }
         let mut fields = fields.peekable();
         while let Some(field @ (name, value)) = fields.next() {
-            let old_bytes = match (&mut self.hashed, self.order, value) {
-                (Some(data), order, _) => {
-                    put_hashed(data, (order == Order::Score).then_some(&mut self.tree), field)
-                }
-                (None, Order::Arrival | Order::Score, _) => {
-                    self.put_compact(field);
-                    continue;
-                }
-                (None, Order::Name, Some(value)) => {
-                    self.tree.insert(&Target::new(Order::Name, (name, value)))
-                }
-                (None, Order::Name, None) => {
-                    self.tree.remove(&Target::new(Order::Name, (name, &[])), |(name, value)| {
-                        let is_removed =
-                            fields.next_if(|next| next.1.is_none() && same(next.0, name)).is_some();
-                        if is_removed {
-                            self.cost -= cost::of_field(Order::Name, name.len(), value.len());
-                        }
-                        is_removed
-                    })
-                }
-            };
-            self.account(field, old_bytes);
+            if self.hashed.is_some() {
+                self.put_indexed(field);
+            } else if self.order != Order::Name {
+                self.put_compact(field);
+            } else if let Some(value) = value {
+                let old_bytes = self.tree.insert(&Target::new(Order::Name, (name, value)));
+                self.account(field, old_bytes);
+            } else {
+                let old_bytes = self.tree.remove(&Target::new(Order::Name, (name, &[])), |(name, value)| {
+                    let is_removed = fields.next_if(|next| next.1.is_none() && same(next.0, name)).is_some();
+                    if is_removed {
+                        self.cost -= cost::of_field(Order::Name, name.len(), value.len());
+                    }
+                    is_removed
+                });
+                self.account(field, old_bytes);
+            }
         }
         self.len() as i64 - old_len as i64
     }
@@ -216,21 +241,23 @@ impl Table {
             self.tree.remove(&Target::new(Order::Name, (name, &[])), |_| false)
         };
         self.account(field, old_bytes);
+        self.limit_compact_len(field);
         self.index_if_outgrown();
     }
 
-    /// Returns true if a compact table with this many fields needs a hash index.
-    fn is_outgrown(&self, len: usize) -> bool {
-        len > max_compact_fields(self.order) || self.cost > MAX_COMPACT_COST
+    fn limit_compact_len(&mut self, field: Field<'_>) {
+        self.max_compact_len = self.max_compact_len.min(max_compact_len(self.order, field) as u16);
     }
 
     fn index_if_outgrown(&mut self) {
-        if self.is_compact() && self.is_outgrown(self.len()) {
+        let size = CompactSize { len: self.len(), max_len: self.max_compact_len.into(), cost: self.cost };
+        if self.is_compact() && !size.fits() {
             self.build_index();
         }
     }
 
     /// Sets or removes a field of a table that has a hash index.
+    #[inline]
     fn put_indexed(&mut self, field: Field<'_>) {
         let scores = (self.order == Order::Score).then_some(&mut self.tree);
         let old_bytes = self.hashed.as_mut().and_then(|data| put_hashed(data, scores, field));

@@ -12,14 +12,7 @@ use crate::request::{Key, Request};
 use crate::store::Store;
 use crate::value::Value;
 
-/// Rejects a collection that is too large for one change. Replicas receive a copied or renamed key as a whole new value.
-fn ensure_copyable(store: &Store<'_>, at: Place) -> Result<(), CommandError> {
-    let entry = store.entry(at);
-    let Some(kind) = entry.form().kind() else { return Ok(()) };
-    store.limits().change(kind).ensure_whole(entry.fields(kind)?)
-}
-
-/// Gives `to` the value and the time of expiry of the entry.
+/// Gives `to` a copy of an entry's value and its expiry time.
 fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), CommandError> {
     let entry = store.entry(at);
     let (value, expire_at_ms) = (entry.to_value(), entry.expire_at_ms());
@@ -30,21 +23,20 @@ fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), Comman
     Ok(())
 }
 
-/// The same, and deletes the entry's own key.
+/// Moves the entry of `from` to `to`, with its miss cost.
 fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Result<(), CommandError> {
-    ensure_copyable(store, at)?;
-    let miss_cost = store.entry(at).miss_cost();
-    if !store.hand_on(from, to) {
-        duplicate(store, at, to)?;
+    if !store.renames_in_place(at) {
+        store.limits().ensure_copyable(store.entry(at))?;
     }
-    store.delete(from);
+    let miss_cost = store.entry(at).miss_cost();
+    store.rename(from, to);
     if let Some(moved) = (!miss_cost.is_empty()).then(|| store.lookup(to)).flatten() {
         store.set_miss_cost(to, moved, miss_cost);
     }
     Ok(())
 }
 
-/// Renames unless `only_new` and the new name is taken; whether it did. A key renamed to itself is not.
+/// Renames a key, unless the names are equal, or `only_new` is set and the destination exists. Returns true if it did.
 fn rename_to(store: &mut Store<'_>, request: &Request<'_>, only_new: bool) -> Result<bool, CommandError> {
     let (from, to) = (request.key(), store.key(request.args[2]));
     let at = store.lookup(from).ok_or(CommandError::NoSuchKey)?;
@@ -65,14 +57,14 @@ pub(crate) fn renamenx(store: &mut Store<'_>, request: &Request<'_>) -> Result<R
     Ok(Reply::Integer(i64::from(rename_to(store, request, true)?)))
 }
 
-/// A stored key as it is stored in the database of this number.
+/// Returns the stored key that has the name of `key` in the database with this number.
 fn in_database(store: &Store<'_>, number: &[u8], key: &[u8]) -> Result<Vec<u8>, CommandError> {
     let number = i32::try_from(integer(number)?).map_err(|_| CommandError::NotAnInt)?;
     let database = store.tuning.database(number.into()).ok_or(CommandError::DatabaseOutOfRange)?;
     Ok(database.stored(Database::split(key).1).into_owned())
 }
 
-/// Where the entry lies that is to get another key, unless that is taken and not to be replaced.
+/// Returns the place of the source, or `None` if it is missing, or if the destination exists and may not be replaced.
 fn source(
     store: &mut Store<'_>,
     from: Key<'_>,
@@ -101,7 +93,7 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     if Cost::Memory.of_entry(&store.entry(at)).saturating_mul(2) > admission::max_entry_cost(store.cx.pool) {
         return Err(CommandError::OutOfMemory);
     }
-    ensure_copyable(store, at)?;
+    store.limits().ensure_copyable(store.entry(at))?;
     duplicate(store, at, to).map(|()| Reply::Integer(1))
 }
 

@@ -16,7 +16,6 @@ use crate::data::Data;
 use crate::effect::Effect;
 use crate::entry::Entry;
 use crate::hashing::KeyHasher;
-use crate::request::Key;
 use crate::types::{Kind, field_expiry, json, sorted_set, stream};
 use crate::value::Value;
 
@@ -142,6 +141,9 @@ impl Feed {
     /// Adds the commands for an effect that is about to be applied to `data`.
     pub(super) fn translate(&mut self, data: &Data, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
         let out = &mut self.commands;
+        if let Effect::Rename { from, to } = *effect {
+            return rename(out, from, to);
+        }
         let Some(stored_key) = effect.key() else { return out.add(&[b"FLUSHALL"]) };
         let key = out.select(stored_key);
         let old = || data.seek(hash, stored_key).map(|(_, entry)| entry);
@@ -184,26 +186,8 @@ impl Feed {
             Effect::Write { offset, bytes, .. } => write(out, key, old(), offset, bytes),
             Effect::Expire { at: None, .. } => out.add(&[b"PERSIST", key]),
             Effect::Expire { at, .. } => out.expire(key, wall(at)),
-            Effect::Delete { .. } | Effect::Flush => out.add(&[b"UNLINK", key]),
-        }
-    }
-
-    /// Adds the commands for a large collection that is about to get another name.
-    pub(super) fn translate_move(
-        &mut self,
-        data: &Data,
-        cx: &Context<'_>,
-        [from, to]: [Key<'_>; 2],
-        expire_at_ms: Option<u64>,
-    ) {
-        let (to_database, new_name) = Database::split(to.bytes);
-        if Database::split(from.bytes).0 == to_database {
-            let name = self.commands.select(from.bytes);
-            self.commands.add(&[b"RENAME", name, new_name]);
-        } else if let Some((_, entry)) = data.seek(from.hash, from.bytes) {
-            let value = entry.to_value();
-            let value = value.map(|bytes| &bytes[..]);
-            self.translate(data, cx, to.hash, &Effect::Set { key: to.bytes, value, expire_at_ms });
+            Effect::Delete { .. } => out.add(&[b"UNLINK", key]),
+            Effect::Rename { .. } | Effect::Flush => {}
         }
     }
 
@@ -233,6 +217,15 @@ impl Drop for Feed {
         if let Some(sink) = self.sink.upgrade() {
             sink.close("this node's replica was replaced");
         }
+    }
+}
+
+/// Adds the command for a rename. Only MOVE changes a key's database, and it neither changes the name nor replaces a key.
+fn rename(out: &mut Commands, from: &[u8], to: &[u8]) {
+    let name = out.select(from);
+    match Database::split(to) {
+        (database, new_name) if Some(database) == out.selected => out.add(&[b"RENAME", name, new_name]),
+        (database, _) => out.add(&[b"MOVE", name, number(database.number()).as_bytes()]),
     }
 }
 

@@ -24,7 +24,6 @@ use predis_types::{TenantId, lock};
 
 use crate::data::Data;
 use crate::effect::{DeleteReason, Effect, Effects};
-use crate::request::Key;
 use crate::{Context, Shard};
 use feed::Feed;
 
@@ -39,24 +38,12 @@ impl Exports {
     /// Must be called before `effect` is applied to `data`. `hash` is that of the effect's key.
     pub(crate) fn before(&mut self, data: &Data, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
         self.preserve(data, hash, effect);
+        if let Effect::Rename { from, .. } = *effect {
+            let deletion = Effect::Delete { key: from, reason: DeleteReason::Deleted };
+            self.preserve(data, data.hasher.hash(from), &deletion);
+        }
         if let Some(feed) = &mut self.feed {
             feed.translate(data, cx, hash, effect);
-        }
-    }
-
-    /// Must be called before the table of `from` is moved to `to`, which then expires at `expire_at_ms`.
-    pub(crate) fn before_move(
-        &mut self,
-        data: &Data,
-        cx: &Context<'_>,
-        [from, to]: [Key<'_>; 2],
-        expire_at_ms: Option<u64>,
-    ) {
-        for key in [from, to] {
-            self.preserve(data, key.hash, &Effect::Delete { key: key.bytes, reason: DeleteReason::Deleted });
-        }
-        if let Some(feed) = &mut self.feed {
-            feed.translate_move(data, cx, [from, to], expire_at_ms);
         }
     }
 

@@ -45,7 +45,7 @@ impl<F: Fn(u32) -> u64> Keys for F {
 }
 
 /// The handles from where a walk began, and where the next one is to begin.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexPage {
     pub(crate) handles: Vec<u32>,
     /// `None`: the walk has reached the end.

@@ -215,8 +215,8 @@ impl Segment {
         self.buckets.0.iter().flat_map(|bucket| bucket.taken().map(|way| bucket.place(way)))
     }
 
-    /// Adds to `out` the places whose hashes lie in a range that begins at `start`, which must belong to this segment, and
-    /// prefetches them. The range is just long enough to hold `count` places. Returns its end, or `None` if no place follows it.
+    /// Adds to `out` the handles whose hashes are in a range that begins at `start`, which must belong to this segment, and
+    /// prefetches them. The range is just long enough to hold `count` handles. Returns its end, or `None` if no handle follows.
     pub(super) fn collect_from(
         &self,
         start: u64,
@@ -229,7 +229,7 @@ impl Segment {
         for bucket in self.buckets.0.iter() {
             bucket.tags().into_iter().for_each(|tag| counts[usize::from(tag)] += 1);
         }
-        // Only hashes tell which places of the first tag are in the range, unless the range begins with that tag.
+        // Only hashes tell which handles of the first tag are in the range, unless the range begins with that tag.
         let splits_tag = start != self.first_hash(start, first_tag);
         let is_in_range = |tag: u8, place: u32| tag != first_tag || !splits_tag || keys.hash(place) >= start;
         if splits_tag {

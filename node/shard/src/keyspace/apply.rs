@@ -46,6 +46,7 @@ impl Keyspace {
             Effect::Write { key, offset, bytes } => self.write(cx, (hash, key), *offset, bytes),
             Effect::Expire { key, at } => self.expire(cx, (hash, key), *at),
             Effect::Delete { key, reason } => self.delete(cx, (hash, key), *reason),
+            Effect::Rename { from, to } => self.rename(cx, from, (hash, to)),
             Effect::Flush => drop(self.clear(cx)),
         }
         if self.tracks_changes()
@@ -199,25 +200,35 @@ impl Keyspace {
         Some(table)
     }
 
-    /// Moves the first key's table to the second key, and leaves the first with an empty one.
-    pub(crate) fn move_table(
-        &mut self,
-        cx: &Context<'_>,
-        [from, to]: [request::Key<'_>; 2],
-        kind: Kind,
-        expire_at_ms: Option<u64>,
-    ) {
-        let Some(at) = self.data.find(from.hash, from.bytes) else { return };
-        if let Some(exports) = &mut self.exports {
-            exports.before_move(&self.data, cx, [from, to], expire_at_ms);
+    /// Moves a value to another key. Only a value that is stored in its record is copied.
+    #[inline(never)]
+    fn rename(&mut self, cx: &Context<'_>, from: &[u8], to: (u64, &[u8])) {
+        let from_hash = self.hash(from);
+        // A string on a failed device is unreadable under either name.
+        match self.data.find(from_hash, from).filter(|at| self.data.bring(&[*at]).is_ok()) {
+            Some(at) => self.move_value(cx, at, to),
+            None => self.delete(cx, to, DeleteReason::Deleted),
         }
-        let Some(table) = self.take_table(cx, at, kind) else { return };
-        let table = Content::Apart(Apart::Table(table));
-        let found = self.data.find(to.hash, to.bytes).inspect(|at| self.touch(cx, to.hash, *at));
-        self.put(cx, (to.hash, to.bytes), found, (table, Form::of(kind)), expire_at_ms, Written::Update);
-        // A renaming is replicated as a fixed sequence of effects, which carries no miss cost.
-        self.measured = MissCost::UNKNOWN;
-        self.changed(cx, to.hash, to.bytes);
+        self.delete(cx, (from_hash, from), DeleteReason::Deleted);
+        if self.tracks_changes() {
+            self.changed(cx, from_hash, from);
+        }
+    }
+
+    /// Gives a key the value and the expiry time of the entry at `from`, which must be deleted next.
+    fn move_value(&mut self, cx: &Context<'_>, from: Place, to: (u64, &[u8])) {
+        let entry = self.data.entry(from);
+        let expire_at_ms = entry.expire_at_ms();
+        let bytes = entry.to_bytes();
+        let Some(kind) = entry.form().kind() else {
+            return self.set(cx, to, (&bytes, Some(&bytes)), expire_at_ms);
+        };
+        let (content, written) = match self.take_table(cx, from, kind) {
+            Some(table) => (Content::Apart(Apart::Table(table)), Written::Update),
+            None => (Content::Inline(&bytes), Written::Value(bytes.len())),
+        };
+        let found = self.locate(to.0, to.1).inspect(|at| self.note_write(cx, to, *at, written));
+        self.put(cx, to, found, (content, Form::of(kind)), expire_at_ms, written);
     }
 
     /// Edits a collection in place, unless it outgrows its record or has shrunk a lot.
@@ -325,7 +336,7 @@ impl Keyspace {
         self.measured = miss_cost;
         let at = self.data.add(Rank::default(), key, content, expire_at_ms, form, miss_cost);
         self.data.add_to_index(hash, at);
-        self.databases.count(key, 1);
+        self.databases.add(hash, key, self.data.index.len());
         let cost = self.data.cost_of(at);
         self.used += cost;
         self.expiring.change(None, expire_at_ms);
@@ -444,7 +455,7 @@ impl Keyspace {
         let entry = self.data.entry(at);
         self.expiring.change(entry.expire_at_ms(), None);
         self.databases.change_expiry(|| entry.key(), entry.expire_at_ms(), None);
-        self.databases.count(entry.key(), -1);
+        self.databases.remove(hash, entry.key());
         self.last_found = None;
         self.data.remove(hash, at);
     }

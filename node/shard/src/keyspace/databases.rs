@@ -1,22 +1,95 @@
-//! Counts the keys of each numbered database, and those among them that expire.
+//! Counts the keys of each numbered database, and lists those of the small ones.
+//!
+//! All databases share one index. A database that has only a small part of the keys also keeps their hashes in order, so that
+//! KEYS, SCAN and FLUSHDB take time in proportion to its own size.
+
+use std::collections::BTreeSet;
 
 use predis_types::{Database, TenantId};
 
 use super::Keyspace;
 use crate::Shard;
+use crate::arena::Place;
+use crate::hashing::HashPosition;
+use crate::index::IndexPage;
 use crate::stats::DatabaseStats;
 
-/// The counts by database number. They are allocated when a database other than the first gets a key. The first database is
-/// not counted: it has whatever the others do not.
+/// A database is small while it has at most one in this many keys.
+const SMALL_SHARE: usize = 16;
+
+/// A database with at most this many keys is small whatever its share.
+const SMALL_KEYS: usize = 1024;
+
+/// The state of the databases. It is allocated when a database other than the first gets a key.
 #[derive(Default)]
-pub(super) struct Databases(Option<Box<[DatabaseStats; Database::COUNT]>>);
+pub(super) struct Databases(Option<Box<Several>>);
+
+/// The arrays are indexed by database number.
+#[derive(Default)]
+struct Several {
+    /// The first database is not counted: it has whatever the others do not.
+    stats: [DatabaseStats; Database::COUNT],
+    /// The number of keys outside the first database.
+    other_keys: usize,
+    /// The hashes of the keys, for each database that is listed.
+    hashes: [Option<BTreeSet<u64>>; Database::COUNT],
+}
+
+fn number_of(key: &[u8]) -> usize {
+    usize::from(Database::split(key).0.number())
+}
+
+fn is_small(len: usize, total: usize) -> bool {
+    len <= SMALL_KEYS.max(total / SMALL_SHARE)
+}
+
+impl Several {
+    fn len_of(&self, number: usize, total: usize) -> usize {
+        if number == 0 { total - self.other_keys } else { self.stats[number].keys as usize }
+    }
+
+    #[inline(never)]
+    fn add(&mut self, number: usize, hash: u64, total: usize) {
+        if number != 0 {
+            self.stats[number].keys += 1;
+            self.other_keys += 1;
+        }
+        let len = self.len_of(number, total);
+        let hashes = &mut self.hashes[number];
+        if len == 1 && total > 1 {
+            hashes.get_or_insert_default();
+        }
+        // Two keys with the same hash end the list too, because it could not tell when both are gone.
+        hashes.take_if(|hashes| !hashes.insert(hash) || !is_small(len, total));
+    }
+
+    #[inline(never)]
+    fn remove(&mut self, number: usize, hash: u64) {
+        if number != 0 {
+            self.stats[number].keys -= 1;
+            self.other_keys -= 1;
+        }
+        if let Some(hashes) = &mut self.hashes[number] {
+            hashes.remove(&hash);
+        }
+    }
+}
 
 impl Databases {
-    /// Adds `more` to the number of keys in the database of a stored key.
+    /// Records a new key, with which all databases together have `total` keys.
     #[inline]
-    pub(super) fn count(&mut self, key: &[u8], more: isize) {
-        if let Some(stats) = self.of_key(key) {
-            stats.keys = stats.keys.saturating_add_signed(more as i64);
+    pub(super) fn add(&mut self, hash: u64, key: &[u8], total: usize) {
+        let number = number_of(key);
+        if number != 0 || self.0.is_some() {
+            self.0.get_or_insert_default().add(number, hash, total);
+        }
+    }
+
+    /// Records that a key has been removed.
+    #[inline]
+    pub(super) fn remove(&mut self, hash: u64, key: &[u8]) {
+        if let Some(several) = &mut self.0 {
+            several.remove(number_of(key), hash);
         }
     }
 
@@ -28,10 +101,11 @@ impl Databases {
         before_ms: Option<u64>,
         after_ms: Option<u64>,
     ) {
-        if self.0.is_none() || before_ms == after_ms {
-            return;
-        }
-        let Some(stats) = self.of_key(key()) else { return };
+        let Some(several) = self.0.as_mut().filter(|_| before_ms != after_ms) else { return };
+        let stats = match number_of(key()) {
+            0 => return,
+            number => &mut several.stats[number],
+        };
         if let Some(at_ms) = before_ms {
             stats.expiring -= 1;
             stats.expire_at_sum_ms -= u128::from(at_ms);
@@ -42,27 +116,67 @@ impl Databases {
         }
     }
 
-    /// Returns the counts of a stored key's database, or `None` if that is the first.
-    #[inline]
-    fn of_key(&mut self, key: &[u8]) -> Option<&mut DatabaseStats> {
-        let (database, _) = Database::split(key);
-        (database != Database::FIRST)
-            .then(|| &mut self.0.get_or_insert_default()[usize::from(database.number())])
+    fn hashes(&self, database: Database) -> Option<&BTreeSet<u64>> {
+        self.0.as_ref()?.hashes[usize::from(database.number())].as_ref()
     }
 }
 
 impl Keyspace {
     /// Returns the number of keys in a database, including expired keys that have not been removed yet.
     pub(crate) fn len_of(&self, database: Database) -> usize {
-        match (&self.databases.0, database == Database::FIRST) {
-            (None, true) => self.len(),
-            (None, false) => 0,
-            (Some(_), _) => self.database_stats()[usize::from(database.number())].keys as usize,
+        match &self.databases.0 {
+            Some(several) => several.len_of(usize::from(database.number()), self.len()),
+            None if database == Database::FIRST => self.len(),
+            None => 0,
         }
     }
 
+    /// Returns how many keys a walk over a database visits.
+    pub(crate) fn walk_len(&self, database: Database) -> usize {
+        let len = self.len_of(database);
+        if len == 0 || self.databases.hashes(database).is_some() { len } else { self.len() }
+    }
+
+    /// Lists the keys of a database that has become small since it had its first key. That visits the keys of all databases.
+    pub(crate) fn list_if_small(&mut self, database: Database) {
+        let len = self.len_of(database);
+        if self.walk_len(database) == len || len > self.len() / SMALL_SHARE {
+            return;
+        }
+        let keys = self.places().map(|at| self.entry(at).key());
+        let hashes: BTreeSet<u64> =
+            keys.filter(|key| Database::split(key).0 == database).map(|key| self.hash(key)).collect();
+        if let Some(several) = self.databases.0.as_mut().filter(|_| hashes.len() == len) {
+            several.hashes[usize::from(database.number())] = Some(hashes);
+        }
+    }
+
+    /// Returns about `limit` places from a position on, in no particular order. They include all keys of `database` up to the
+    /// next position, and may include keys of other databases.
+    pub(crate) fn scan(&self, database: Database, from: HashPosition, limit: usize) -> IndexPage {
+        let Some(hashes) = self.databases.hashes(database) else {
+            let is_empty = self.len_of(database) == 0;
+            return if is_empty { IndexPage::default() } else { self.data.scan(from, limit) };
+        };
+        let mut page = IndexPage::default();
+        let mut last = None;
+        for &hash in hashes.range(from.first_hash()..) {
+            let position = HashPosition::of_hash(hash).floor();
+            // Keys that share a position cannot be separated by a cursor.
+            if last.replace(position).is_some_and(|last| last != position) && page.handles.len() >= limit {
+                page.next = Some(position);
+                break;
+            }
+            page.handles.extend(self.data.index.find(hash, |place| {
+                let key = self.entry(Place::from_bits(place)).key();
+                Database::split(key).0 == database && self.hash(key) == hash
+            }));
+        }
+        page
+    }
+
     fn database_stats(&self) -> [DatabaseStats; Database::COUNT] {
-        let mut all = self.databases.0.as_deref().copied().unwrap_or_default();
+        let mut all = self.databases.0.as_ref().map(|several| several.stats).unwrap_or_default();
         let mut others = DatabaseStats::default();
         all.iter().for_each(|stats| others += *stats);
         all[0] = DatabaseStats {

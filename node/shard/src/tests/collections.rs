@@ -9,7 +9,7 @@ use predis_types::{Rng, SplitMix64};
 
 use super::rig::{Rig, cx, show};
 use crate::collection::MAX_FIELDS;
-use crate::{Effect, Value};
+use crate::{Effect, Tuning, Value};
 
 type Hashes = BTreeMap<String, BTreeMap<String, String>>;
 
@@ -177,35 +177,45 @@ fn a_collection_from_outside_must_be_whole() {
 }
 
 #[test]
-fn a_replica_keeps_a_table_only_if_it_has_the_fields_that_are_set() {
-    for (add, read) in [("HSET", "HSTRLEN"), ("ZADD", "ZSCORE"), ("RPUSH", "LINDEX")] {
-        for (differs, rename) in [(false, "RENAME a b"), (true, "RENAME a b"), (false, "MOVE a 1")] {
-            let (mut rig, mut replica) = (Rig::new(), Rig::new());
-            for copy in [&mut rig, &mut replica] {
-                copy.call(&format!(
-                    "{add} a{}",
-                    (0..2000).map(|at| format!(" {at} {at}")).collect::<String>()
-                ));
-                copy.script(&[("SET b old", "OK"), ("EXPIRE a 99", ":1")]);
+fn a_large_value_is_replicated_as_a_rename_once_all_members_know_that() {
+    let elements: String = (0..2000).map(|at| format!(" {at} {at}")).collect();
+    let string = format!("SET a {}", "v".repeat(5000));
+    for add in ["HSET", "ZADD", "RPUSH"].map(|add| format!("{add} a{elements}")).into_iter().chain([string]) {
+        for (version, effect_count) in [(Tuning::RENAME_VERSION, 1), (Tuning::RENAME_VERSION - 1, 2)] {
+            let mut rig = Rig::new();
+            rig.shard.tuning.set_metadata_version(version);
+            rig.call(&add);
+            rig.script(&[("SET b old", "OK"), ("EXPIRE a 99", ":1")]);
+            let value = rig.call("DUMP a");
+            let mut effects = rig.take_effects();
+            for line in ["RENAME a b", "COPY b b DB 1", "MOVE b 2"] {
+                assert!(!rig.call(line).is_error());
+                let added = rig.take_effects();
+                assert!(line.starts_with("COPY") || added.len() == effect_count, "{line}");
+                effects.extend(added);
+                if line.starts_with("RENAME") {
+                    assert_eq!(rig.call("DUMP b"), value);
+                    rig.script(&[("TTL b", ":99"), ("EXISTS a", ":0")]);
+                }
             }
-            if differs {
-                replica.call(&format!("{add} a 7 77"));
-            }
-            let said = rig.call(&format!("{read} a 77"));
-            rig.take_effects();
-            rig.call(rename);
-            let effects = rig.take_effects();
-            let effects: Vec<_> = effects.iter().map(|effect| effect.borrowed()).collect();
-            assert_eq!(replica.shard.apply_renaming(&cx!(replica), &effects), !differs, "{add}");
-            effects[usize::from(!differs)..]
-                .iter()
-                .for_each(|effect| replica.shard.apply(&cx!(replica), effect, None));
-            assert_eq!(rig.pool.used(), replica.pool.used());
-            for mut copy in [rig, replica].into_iter().filter(|_| rename.starts_with("RENAME")) {
-                assert_eq!(copy.call(&format!("{read} b 77")), said);
-                copy.script(&[("TTL b", ":99"), ("DEL a b", ":1")]);
-                assert_eq!(copy.pool.used(), 0);
-            }
+            let mut replica = Rig::new();
+            effects.iter().for_each(|effect| replica.shard.apply(&cx!(replica), &effect.borrowed(), None));
+            assert!(rig.state().keys().eq(replica.state().keys()));
+            assert!(version < Tuning::RENAME_VERSION || rig.pool.used() == replica.pool.used());
+        }
+    }
+}
+
+#[test]
+fn a_set_of_text_is_scanned_in_pages_from_the_size_at_which_redis_does_so() {
+    for (prefix, len, is_whole) in [("", 512, true), ("", 513, false), ("m", 128, true), ("m", 129, false)] {
+        let members: Vec<String> = (0..len).map(|number| format!("{prefix}{number}")).collect();
+        let mut rig = Rig::new();
+        rig.call(&format!("SADD at-once {}", members.join(" ")));
+        members.iter().for_each(|member| _ = rig.call(&format!("SADD one-by-one {member}")));
+        for key in ["at-once", "one-by-one"] {
+            let Reply::Array(reply) = rig.call(&format!("SSCAN {key} 0")) else { panic!("no page") };
+            assert_eq!(reply[0] == Reply::bulk("0"), is_whole, "{key}, {len}");
         }
     }
 }

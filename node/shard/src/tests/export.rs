@@ -189,6 +189,13 @@ const WRITES: &[&str] = &[
     "COPY x# x# REPLACE",
     "COPY h# h# DB # REPLACE",
     "MOVE l# #",
+    "RPUSH b# @",
+    "LPOP b# %",
+    "RENAME b# b#",
+    "MOVE b# #",
+    "SETRANGE c# 4% x",
+    "SETRANGE c# 5000 %",
+    "RENAME c# c#",
 ];
 
 pub(super) fn random_write(rng: &mut SplitMix64) -> String {

@@ -99,6 +99,27 @@ fn large_values_are_restored_and_a_small_change_saves_little() {
 }
 
 #[test]
+fn renames_are_undone_without_a_copy() {
+    let mut rng = SplitMix64::new(1);
+    let mut rig = Rig::new();
+    let mut replica = Rig::new();
+    let long = "v".repeat(5_000);
+    for _ in 0..100 {
+        rig.call(&format!("HSET k{} {} {long}", rng.below(3), rng.below(9)));
+        let line = |_| match rng.below(8) {
+            0 => format!("DEL k{}", rng.below(3)),
+            1 => format!("EXPIRE k{} {}", rng.below(3), 1 + rng.below(100)),
+            2..5 => format!("HSET k{} {} {}{long}", rng.below(3), rng.below(9), rng.below(9)),
+            _ => format!("RENAME k{} k{}", rng.below(3), rng.below(3)),
+        };
+        assert_undone(&mut rig, &mut replica, &(0..20).map(line).collect::<Vec<_>>());
+    }
+    let mut rig = Rig::new();
+    rig.call(&format!("HSET a field {long}"));
+    assert!(undo_log_bytes(&mut rig, &["RENAME a b".to_owned()]) < 100);
+}
+
+#[test]
 fn rewriting_the_same_data_saves_it_only_once() {
     for command in ["SET key", "HSET key field", "SETRANGE key 5"] {
         let mut rig = Rig::new();

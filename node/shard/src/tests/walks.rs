@@ -169,3 +169,39 @@ fn keys_of_a_slot() {
         Vec::<Bytes>::new()
     );
 }
+
+#[test]
+fn a_small_database_is_walked_without_the_keys_of_a_large_one() {
+    for (small, large, is_small_first) in
+        [(0, 1, false), (0, 1, true), (3, 0, false), (3, 0, true), (3, 5, true)]
+    {
+        let [small, large] = [small, large].map(|number| Database::new(number).unwrap());
+        let mut rig = Rig::new();
+        let mut fills = [(small, 100), (large, 5_000)];
+        fills.rotate_left(usize::from(!is_small_first));
+        for (database, len) in fills {
+            for number in 0..len {
+                let key = Bytes::from(database.stored(format!("k{number}").as_bytes()).into_owned());
+                rig.run(&["SET".into(), key, "v".into()]);
+            }
+        }
+        let expected: BTreeSet<Bytes> = (0..100).map(|number| format!("k{number}").into()).collect();
+        // A database that had its keys before the others is listed by its first KEYS.
+        assert_eq!(rig.shard.walk_len(rig.tenant, small), if is_small_first { 5_100 } else { 100 });
+        assert_eq!(BTreeSet::from_iter(rig.shard.keys(&cx!(rig), small, b"*", &mut rig.effects)), expected);
+        assert_eq!([small, large].map(|database| rig.shard.walk_len(rig.tenant, database)), [100, 5_100]);
+
+        let options = ScanOptions::parse(&[] as &[Bytes]).unwrap();
+        let mut pages = Vec::new();
+        let mut from = Some(HashPosition::START);
+        while let Some(position) = from {
+            let page = rig.shard.scan(&cx!(rig), small, position, &options, &mut rig.effects);
+            pages.push(page.keys);
+            from = page.next;
+        }
+        assert_eq!((pages.len(), BTreeSet::from_iter(pages.concat())), (10, expected.clone()));
+        assert!(expected.contains(&rig.shard.random_key(&cx!(rig), small, &mut rig.effects).unwrap()));
+        assert!(rig.shard.flush_database(&cx!(rig), small, &mut rig.effects).is_none());
+        assert_eq!([small, large].map(|database| rig.shard.len_of(rig.tenant, database)), [0, 5_000]);
+    }
+}

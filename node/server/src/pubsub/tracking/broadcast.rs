@@ -45,7 +45,7 @@ pub(crate) struct RemoteTracking {
 
 /// Returns the keys that `effects` changed, or an empty list if they include a flush, which changes all keys.
 pub(super) fn changed_keys(effects: &Effects) -> Vec<Bytes> {
-    effects.as_slice().iter().map(|effect| effect.key().cloned()).collect::<Option<_>>().unwrap_or_default()
+    predis_shard::changed_keys(effects.as_slice()).unwrap_or_default()
 }
 
 /// Returns true if a stored key starts with `prefix`, in whichever database it is.
