@@ -38,6 +38,9 @@ pub trait Entries {
     /// Returns the entry with this hash and rank, and its cost. Returns `None` if it was removed or has another rank.
     fn find(&self, hash: u64, rank: Rank) -> Option<(Self::Handle, u64)>;
 
+    /// Announces the hashes that the next two calls of [`Entries::find`] after the coming one are likely to ask for.
+    fn prefetch(&self, _next: u64, _after_next: u64) {}
+
     /// Stores an entry's new rank.
     fn set_rank(&mut self, entry: Self::Handle, rank: Rank);
 
