@@ -35,6 +35,9 @@ const BLOCK_OVERHEAD_BYTES: usize = 56;
 /// A longer record has a block of its own.
 const SHARED_BYTES: usize = BLOCK_BYTES / 4;
 
+/// After a record of this size, the memory for the next one is prefetched. The processor does that by itself for shorter ones.
+const PREFETCHED_BYTES: usize = 256;
+
 /// How many bits of a place say where in its block.
 const OFFSET_BITS: u32 = (BLOCK_BYTES / UNIT_BYTES).trailing_zeros();
 
@@ -400,6 +403,10 @@ impl Arena {
                 let begin = block.len();
                 block.resize(begin + size_bytes, 0);
                 parts.write(&mut block[begin..]);
+                if size_bytes >= PREFETCHED_BYTES {
+                    let spare_bytes = block.capacity() - block.len();
+                    prefetch_range(block.as_ptr_range().end.addr(), size_bytes.min(spare_bytes));
+                }
                 Place::new(number, begin / UNIT_BYTES)
             }
             None => self.add_wide(number, parts),

@@ -360,7 +360,7 @@ pub(crate) fn apart_number(payload: &[u8]) -> u32 {
 }
 
 /// How many records ahead of the current one a walk prefetches.
-const PREFETCH_DISTANCE: usize = 8;
+const PREFETCH_DISTANCE: usize = 16;
 
 /// An entry as an eviction policy sees it. The hash and the cost are computed only on demand.
 struct EntryView<'a>(&'a Data, Place);
@@ -395,6 +395,14 @@ impl Entries for Data {
     }
 
     #[inline]
+    fn prefetch(&self, next: u64, after_next: u64) {
+        self.index.prefetch(after_next);
+        if let Some(place) = self.index.find(next, |_| true) {
+            self.arena.fetch_head(Place::from_bits(place));
+        }
+    }
+
+    #[inline]
     fn set_rank(&mut self, at: Place, rank: Rank) {
         record::set_rank(self.arena.bytes_mut(at), rank);
     }
@@ -406,6 +414,10 @@ impl Entries for Data {
 
     fn walk(&self, from: u64) -> (impl Iterator<Item = (Rank, impl EntryInfo)>, Option<u64>) {
         let (places, next) = self.index.walk(from);
+        places
+            .iter()
+            .take(PREFETCH_DISTANCE)
+            .for_each(|place| self.arena.fetch_head(Place::from_bits(*place)));
         let entries = (0..places.len()).map(move |number| {
             // The records are scattered over the arena, so each one is likely to be a cache miss.
             if let Some(upcoming) = places.get(number + PREFETCH_DISTANCE) {

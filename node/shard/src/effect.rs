@@ -152,6 +152,11 @@ pub trait Journal {
     /// copying.
     fn record(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>);
 
+    /// Returns false if the journal ignores the values in effects. An effect may then be recorded with an empty one.
+    fn reads_values(&self) -> bool {
+        true
+    }
+
     /// Records that a key has a new miss cost. That is not an effect: it only guides eviction, and a replica may ignore it.
     fn record_miss_cost(&mut self, _key: &[u8], _cost: MissCost) {}
 

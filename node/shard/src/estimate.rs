@@ -10,7 +10,7 @@ use predis_types::TenantId;
 use crate::collection;
 use crate::request::Request;
 use crate::shard::Shard;
-use crate::types::{Kind, hash_combined, json, visited_entries};
+use crate::types::{Kind, hash_combined, json, sort, visited_entries};
 
 /// A command runs long if it visits this many elements, which takes a few milliseconds.
 pub const LONG_WORK: usize = 1 << 15;
@@ -47,7 +47,7 @@ impl Shard {
         let is_large =
             |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
         let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
-        let visited = request.keys().enumerate().filter_map(|(position, key)| {
+        let visited_in = |position: usize, key: &[u8]| {
             let is_hashed =
                 request.args.get(request.command.keys.first).is_some_and(|first| ptr::eq(*first, key));
             let (_, entry) = keyspace.seek(if is_hashed { request.hash } else { keyspace.hash(key) }, key)?;
@@ -57,12 +57,18 @@ impl Shard {
                 }
                 _ if matches!(reach, Reach::Stream) => 0,
                 kind if matches!(reach, Reach::PlainHash) && kind != Some(Kind::HASH) => 0,
+                // Only lists and sorted sets have an order in which SORT can stop early.
+                Some(Kind::SET) if matches!(request.command.id, CommandId::Sort | CommandId::SortRo) => {
+                    entry.fields(Kind::SET).ok()?.len()
+                }
                 Some(Kind::JSON) => entry.fields(Kind::JSON).ok()?.work(),
                 Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
                 None => collection::work(entry.string_len().ok()?),
             })
-        });
-        request.args.len() + visited.sum::<usize>()
+        };
+        let visited =
+            request.keys().enumerate().map(|(position, key)| visited_in(position, key).unwrap_or(0));
+        request.args.len() + total(request, visited)
     }
 
     /// Returns the total size of the JSON documents that a command names.
@@ -83,6 +89,21 @@ impl Shard {
         };
         request.keys().map(|key| len(key).unwrap_or(0)).fold(1, usize::saturating_mul) / CELLS_PER_ELEMENT
     }
+}
+
+/// Adds up the elements that a command visits, given how many it may visit in each of its keys. An intersection looks up the
+/// members of its smallest input in each input, and a difference those of its first input.
+fn total(request: &Request<'_>, mut visited: impl Iterator<Item = usize>) -> usize {
+    use CommandId::*;
+    let id = request.command.id;
+    let stores = matches!(id, Sinterstore | Zinterstore | Sdiffstore | Zdiffstore);
+    let replaced = if stores { visited.next().unwrap_or(0) } else { 0 };
+    let per_input = match id {
+        Sinter | Sinterstore | Sintercard | Zinter | Zinterstore | Zintercard => visited.min(),
+        Sdiff | Sdiffstore | Zdiff | Zdiffstore => visited.next(),
+        _ => return visited.sum(),
+    };
+    replaced + per_input.unwrap_or(0) * (request.keys().count() - usize::from(stores))
 }
 
 /// Which elements of each key a command visits.
@@ -140,12 +161,15 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
     let ranks = |first: usize| Some(Reach::Ranks(integer(first)?, integer(first + 1)?));
     let has_limit =
         || matches!(args, [.., name, count] if name.eq_ignore_ascii_case(b"LIMIT") && *count != b"0");
+    let max_len = || usize::try_from(integer(option(b"MAXLEN")? + 1)?).ok().filter(|len| *len > 0);
     match request.command.id {
         Sintercard | Zintercard if has_limit() => Some(Reach::Unknown(usize::MAX)),
-        Sort | SortRo | Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore
-        | Sunionstore | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore
-        | Zdiffstore | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move
-        | Bitcount | Bitpos | Bitop | Digest => Some(Reach::All),
+        Sort | SortRo => Some(Reach::AtMost(sort::visited_elements(request))),
+        Lpos if max_len().is_some() => max_len().map(Reach::AtMost),
+        Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore | Sunionstore
+        | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore | Zdiffstore
+        | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move | Bitcount
+        | Bitpos | Bitop | Digest => Some(Reach::All),
         Hexpire | Hpexpire | Hexpireat | Hpexpireat => Some(Reach::PlainHash),
         Hgetex | Hsetex if hash_combined::has_expiry_time(request) => Some(Reach::PlainHash),
         Srandmember | Hrandfield | Zrandmember if integer(2)? < 0 => {
@@ -195,6 +219,10 @@ mod tests {
             "SRANDMEMBER small -50000",
             "ZUNIONSTORE to 1 ranked",
             "ZINTERCARD 1 ranked LIMIT 0",
+            "ZINTER 2 ranked ranked",
+            "ZDIFFSTORE to 2 ranked missing",
+            "SORT_RO big BY nosort",
+            "LPOS big a MAXLEN 0",
             "ZRANGE ranked -inf +inf BYSCORE",
         ];
         let short = [
@@ -209,6 +237,10 @@ mod tests {
             "RPUSH big a",
             "RENAME big other",
             "ZINTERCARD 1 ranked LIMIT 10",
+            "ZINTERSTORE to 2 ranked missing",
+            "ZDIFF 2 missing ranked",
+            "SORT_RO big BY nosort LIMIT 50000 10",
+            "LPOS big a MAXLEN 100",
             "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
             "ZRANGEBYSCORE ranked -inf 5",
         ];

@@ -19,6 +19,7 @@ mod catalog;
 mod collection;
 mod commands;
 mod context;
+mod copying;
 mod cost;
 mod data;
 mod defragment;

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use predis_policy::{AccessProfile, MissCost, WriteKind};
 
 use crate::arena::Place;
-use crate::collection;
 use crate::context::{Context, Source};
 use crate::cost::INLINE_BYTES;
 use crate::effect::{DeleteReason, Effect, Journal};
@@ -183,33 +182,6 @@ impl Store<'_> {
     /// Sets the expiry time of an existing key. `None` makes the key persistent.
     pub(crate) fn expire(&mut self, key: Key<'_>, at: Option<u64>) {
         self.commit(key.hash, Effect::Expire { key: key.bytes, at }, None);
-    }
-
-    /// Returns true if a rename of an entry is recorded as such. A small value is recorded as a set and a delete instead, which
-    /// costs little and spares a full sync in progress from reading the destination again. So is a string on the device.
-    pub(crate) fn renames_in_place(&self, at: Place) -> bool {
-        let entry = self.entry(at);
-        entry.inline().is_none() && entry.resident().is_none() && self.tuning.allows_renames()
-    }
-
-    /// Moves the value and the expiry time of an existing key to another key.
-    pub(crate) fn rename(&mut self, from: Key<'_>, to: Key<'_>) {
-        let is_readable = self.keyspace.fetch_from_device([from.bytes].into_iter()).is_ok();
-        let Some(at) = self.keyspace.locate(from.hash, from.bytes).filter(|_| is_readable) else { return };
-        let effect = Effect::Rename { from: from.bytes, to: to.bytes };
-        if self.renames_in_place(at) {
-            return self.commit(to.hash, effect, None);
-        }
-        let entry = self.entry(at);
-        let expire_at_ms = entry.expire_at_ms();
-        let value = entry.to_value();
-        self.save_for_undo(to.hash, &effect);
-        self.keyspace.apply(&self.cx, to.hash, &effect, None);
-        self.effects.record_work(collection::work(value.size_bytes()));
-        let owned = if let Value::String(bytes) = &value { Some(bytes) } else { None };
-        let value = value.map(|bytes| &bytes[..]);
-        self.record(&Effect::Set { key: to.bytes, value, expire_at_ms }, owned);
-        self.record(&Effect::Delete { key: from.bytes, reason: DeleteReason::Deleted }, None);
     }
 
     /// Deletes an existing key on behalf of a command.

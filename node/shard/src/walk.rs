@@ -144,6 +144,9 @@ impl Shard {
         pair: [Database; 2],
         effects: &mut dyn Journal,
     ) -> Result<(), &'static str> {
+        if pair[0] == pair[1] || pair.iter().all(|database| self.len_of(cx.tenant, *database) == 0) {
+            return Ok(());
+        }
         if self.stats(cx.tenant).cost > SWAPPED_BYTES {
             return Err("SWAPDB rewrites every key, so the tenant's keys may take at most 16 MiB");
         }
@@ -153,9 +156,7 @@ impl Shard {
             .entries;
         self.with_store_at(cx, now_ms, (effects, false), |store| {
             entries.retain(|entry| {
-                pair[0] != pair[1]
-                    && pair.contains(&Database::split(&entry.key).0)
-                    && store.lookup(store.key(&entry.key)).is_some()
+                pair.contains(&Database::split(&entry.key).0) && store.lookup(store.key(&entry.key)).is_some()
             });
             entries.iter().for_each(|entry| store.delete(store.key(&entry.key)));
             for entry in &entries {

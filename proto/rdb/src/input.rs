@@ -12,6 +12,9 @@ pub const MAX_ELEMENTS: usize = 1 << 22;
 /// How many bytes are allocated on the word of a length alone.
 const TRUSTED_BYTES: usize = 64 << 10;
 
+/// The greatest length that is encoded in one byte.
+const MAX_SHORT_LENGTH: usize = 0x3f;
+
 const TOO_MANY_BYTES: Error = Error::TooLarge { unit: "bytes", limit: MAX_BYTES };
 const TOO_MANY_ELEMENTS: Error = Error::TooLarge { unit: "elements", limit: MAX_ELEMENTS };
 
@@ -86,10 +89,11 @@ impl<R: Read> Input<R> {
 
     /// So many bytes; memory grows as they arrive.
     pub(crate) fn bytes(&mut self, length: usize) -> Result<Vec<u8>, Error> {
-        let mut bytes = Vec::new();
+        let mut bytes = vec![0; length.min(TRUSTED_BYTES)];
+        self.source.read_exact(&mut bytes)?;
         while bytes.len() < length {
             let had = bytes.len();
-            let more = (length - had).min(had.max(TRUSTED_BYTES));
+            let more = (length - had).min(had);
             bytes.reserve_exact(more);
             bytes.resize(had + more, 0);
             self.source.read_exact(&mut bytes[had..])?;
@@ -98,12 +102,17 @@ impl<R: Read> Input<R> {
     }
 
     fn fitting(&self, length: u64) -> Result<usize, Error> {
-        usize::try_from(length).ok().filter(|length| *length <= self.bytes_left).ok_or(TOO_MANY_BYTES)
+        if length <= self.bytes_left as u64 { Ok(length as usize) } else { Err(TOO_MANY_BYTES) }
     }
 
     /// A string that is not kept.
     pub(crate) fn blob(&mut self) -> Result<Vec<u8>, Error> {
-        let integer: i32 = match self.byte()? {
+        let first = self.byte()?;
+        self.blob_from(first)
+    }
+
+    fn blob_from(&mut self, first: u8) -> Result<Vec<u8>, Error> {
+        let integer: i32 = match first {
             0xc0 => i8::from_le_bytes(self.array()?).into(),
             0xc1 => i16::from_le_bytes(self.array()?).into(),
             0xc2 => i32::from_le_bytes(self.array()?),
@@ -112,7 +121,7 @@ impl<R: Read> Input<R> {
                 let (packed, plain) = (self.fitting(packed)?, self.fitting(plain)?);
                 return lzf::expand(&self.bytes(packed)?, plain);
             }
-            first => {
+            _ => {
                 let length = self.number_from(first)?;
                 let length = self.fitting(length)?;
                 return self.bytes(length);
@@ -122,8 +131,17 @@ impl<R: Read> Input<R> {
     }
 
     /// A string that becomes part of the object.
+    #[inline(always)]
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Error> {
-        let string = self.blob()?;
+        let first = self.byte()?;
+        // Most elements of a collection are so short that their first byte is their length.
+        let mut buffer = [0; MAX_SHORT_LENGTH];
+        if let Some(short) = buffer.get_mut(..first.into()) {
+            self.charge_bytes(short.len())?;
+            self.source.read_exact(short)?;
+            return Ok(short.to_vec());
+        }
+        let string = self.blob_from(first)?;
         self.charge_bytes(string.len())?;
         Ok(string)
     }
@@ -157,6 +175,10 @@ impl<R: Read> Input<R> {
     ) -> Result<Vec<T>, Error> {
         let count = self.number()?;
         self.charge(count)?;
-        (0..count).map(|_| one(self)).collect()
+        let mut elements = Vec::with_capacity((count as usize).min(TRUSTED_BYTES / size_of::<T>().max(1)));
+        for _ in 0..count {
+            elements.push(one(self)?);
+        }
+        Ok(elements)
     }
 }

@@ -172,14 +172,17 @@ fn distinct<'a>(
     const FEW: usize = 16;
     let differ = |left: &Vec<u8>, right: &Vec<u8>| left.last() != right.last() || left != right;
     let is_new = |(index, name)| names.clone().take(index).all(|earlier| differ(earlier, name));
-    if names.len() <= FEW && names.clone().enumerate().all(is_new) {
+    // A collection that is stored in order is dumped in order.
+    let is_ascending = || names.clone().is_sorted_by(|left, right| left < right);
+    if names.len() <= FEW && names.clone().enumerate().all(is_new) || is_ascending() {
         return Ok(names.len());
     }
-    let mut names: Vec<&[u8]> = names.map(Vec::as_slice).collect();
-    // Any order finds equal names, and most names of one collection differ in their length or at their end.
-    names.sort_unstable_by_key(|name| (name.len(), name.last(), *name));
-    match names.windows(2).find(|pair| pair[0].last() == pair[1].last() && pair[0] == pair[1]) {
-        Some(pair) => Err(Error::invalid(thing, shown(pair[0]), "must be unique")),
+    // Any order finds equal names, and most names of one collection differ at their end.
+    let end = |name: &[u8]| name.iter().rev().take(8).fold(0, |end: u64, byte| end << 8 | u64::from(*byte));
+    let mut names: Vec<(u64, &[u8])> = names.map(|name| (end(name), &name[..])).collect();
+    names.sort_unstable();
+    match names.windows(2).find(|pair| pair[0] == pair[1]) {
+        Some(pair) => Err(Error::invalid(thing, shown(pair[0].1), "must be unique")),
         None => Ok(names.len()),
     }
 }

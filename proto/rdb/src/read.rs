@@ -130,6 +130,7 @@ fn packed_sorted<R: Read>(input: &mut Input<R>, packing: Packing) -> Result<Obje
         .map(Object::SortedSet)
 }
 
+#[inline(always)]
 pub(crate) fn field<R: Read>(input: &mut Input<R>, expire_at_ms: Option<u64>) -> Result<HashField, Error> {
     Ok(HashField { name: input.string()?, value: input.string()?, expire_at_ms })
 }

@@ -8,6 +8,7 @@
 /// A field's name, and its value unless it is removed.
 pub type Field<'a> = (&'a [u8], Option<&'a [u8]>);
 
+#[inline]
 fn put_length(mut length: usize, out: &mut Vec<u8>) {
     while length >= 0x80 {
         out.push(length as u8 | 0x80);

@@ -246,6 +246,10 @@ impl Journal for EffectBuffer {
         self.tentative.as_mut().map(|tentative| &mut tentative.undo)
     }
 
+    fn reads_values(&self) -> bool {
+        self.draft.is_some() || self.recorded.is_some()
+    }
+
     fn record_work(&mut self, fields: usize) {
         self.elements_visited += fields;
     }

@@ -99,10 +99,10 @@ impl<'a> Fields<'a> {
         ranks.map_while(
             #[inline(always)]
             move |rank| {
-                leaf.next().or_else(|| {
+                if leaf.is_empty() {
                     leaf = self.from(rank);
-                    leaf.next()
-                })
+                }
+                leaf.next()
             },
         )
     }

@@ -118,6 +118,11 @@ pub(super) struct Pairs<'a> {
 
 impl<'a> Pairs<'a> {
     #[inline(always)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.left == 0
+    }
+
+    #[inline(always)]
     fn find_target(self, target: &Target<'_>) -> (usize, Option<&'a [u8]>) {
         self.search_by(
             #[inline(always)]
@@ -279,17 +284,29 @@ fn search<'a>(
     None
 }
 
-/// A leaf of these fields, without room.
+fn write_lengths(lengths: impl Iterator<Item = usize>, form: u8, out: &mut Vec<u8>) {
+    match form {
+        ..IN_BYTES => {}
+        IN_BYTES => out.extend(lengths.map(|length| length as u8)),
+        IN_WORDS => out.extend(lengths.flat_map(|length| (length as u32).to_le_bytes())),
+    }
+}
+
+/// Returns a leaf of these fields, without spare capacity.
 pub(super) fn written<'a>(pairs: impl Iterator<Item = Pair<'a>> + Clone) -> Vec<u8> {
-    let columns = [0, 1].map(|column| pairs.clone().map(move |(name, value)| [name, value][column].len()));
-    let (count, forms) = (pairs.clone().count(), columns.clone().map(form_of));
-    let fields_bytes: usize = columns.clone().into_iter().flatten().sum();
+    let count = pairs.clone().count();
+    let names = pairs.clone().map(|(name, _)| name.len());
+    let values = pairs.clone().map(|(_, value)| value.len());
+    let forms = [form_of(names.clone()), form_of(values.clone())];
+    let fields_bytes: usize = names.clone().chain(values.clone()).sum();
     let mut bytes =
         Vec::with_capacity(HEAD_BYTES + count * (width(forms[0]) + width(forms[1])) + fields_bytes);
     bytes.extend([count as u8, forms[0], forms[1]]);
-    for (lengths, form) in columns.into_iter().zip(forms).filter(|(_, form)| *form >= IN_BYTES) {
-        bytes.extend(lengths.flat_map(|length| (length as u32).to_le_bytes().into_iter().take(width(form))));
+    write_lengths(names, forms[0], &mut bytes);
+    write_lengths(values, forms[1], &mut bytes);
+    for (name, value) in pairs {
+        bytes.extend_from_slice(name);
+        bytes.extend_from_slice(value);
     }
-    pairs.flat_map(<[_; 2]>::from).for_each(|part| bytes.extend_from_slice(part));
     bytes
 }

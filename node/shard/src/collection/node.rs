@@ -17,6 +17,7 @@ const LEAF_BYTES: usize = 2048;
 const MAX_CHILDREN: usize = 32;
 
 /// A node with everything below it.
+#[derive(Clone)]
 pub(super) struct Node {
     len: usize,
     /// The prefix of the first field. It is meaningless in an empty node.
@@ -24,6 +25,7 @@ pub(super) struct Node {
     body: Body,
 }
 
+#[derive(Clone)]
 enum Body {
     Leaf(Box<[u8]>),
     Inner(Vec<Node>),

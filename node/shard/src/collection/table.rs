@@ -55,7 +55,8 @@ pub(super) fn is_long((name, value): Field<'_>) -> bool {
 fn max_compact_len(order: Order, field @ (name, value): Field<'_>) -> usize {
     match value {
         _ if is_long(field) => 0,
-        _ if order == Order::Score => LEAF_FIELDS,
+        // A field of an expiring hash has its value after the time by which it is ordered.
+        Some(value) if order == Order::Score && value == score(value) => LEAF_FIELDS,
         Some([]) if parse_integer(name).is_none() => LEAF_FIELDS,
         _ => MAX_COMPACT_LEN,
     }
@@ -140,6 +141,11 @@ impl Table {
         leaf.pairs().for_each(|(name, value)| table.limit_compact_len((name, Some(value))));
         table.index_if_outgrown();
         table
+    }
+
+    /// Copies the table leaf by leaf. Returns `None` if it has a hash index, which has to be built field by field.
+    pub(crate) fn try_clone(&self) -> Option<Table> {
+        self.hashed.is_none().then(|| Table { hashed: None, tree: self.tree.clone(), ..*self })
     }
 
     pub(crate) fn len(&self) -> usize {

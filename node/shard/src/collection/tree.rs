@@ -15,7 +15,7 @@ use super::node::{End, LeafEdit, Node};
 use super::order::{Order, Pair, Target};
 
 /// A sequence of leaves. A single leaf is `first`, and `middle` is empty unless there are at least three.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Tree {
     first: Node,
     middle: Node,

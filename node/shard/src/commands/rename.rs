@@ -10,18 +10,6 @@ use crate::cost::Cost;
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::store::Store;
-use crate::value::Value;
-
-/// Gives `to` a copy of an entry's value and its expiry time.
-fn duplicate(store: &mut Store<'_>, at: Place, to: Key<'_>) -> Result<(), CommandError> {
-    let entry = store.entry(at);
-    let (value, expire_at_ms) = (entry.to_value(), entry.expire_at_ms());
-    match value {
-        Value::String(bytes) => store.set(to, &bytes, expire_at_ms),
-        Value::Collection(kind, fields) => store.set_fields(to, kind, &fields, expire_at_ms)?,
-    }
-    Ok(())
-}
 
 /// Moves the entry of `from` to `to`, with its miss cost.
 fn relocate(store: &mut Store<'_>, at: Place, from: Key<'_>, to: Key<'_>) -> Result<(), CommandError> {
@@ -94,7 +82,8 @@ pub(crate) fn copy(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         return Err(CommandError::OutOfMemory);
     }
     store.limits().ensure_copyable(store.entry(at))?;
-    duplicate(store, at, to).map(|()| Reply::Integer(1))
+    store.copy(at, to);
+    Ok(Reply::Integer(1))
 }
 
 /// `MOVE key database`

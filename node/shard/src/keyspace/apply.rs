@@ -169,25 +169,46 @@ impl Keyspace {
         (kind, fields): (Kind, &[u8]),
         expire_at_ms: Option<u64>,
     ) -> i64 {
-        if kind == Kind::EXPIRING_HASH {
-            self.due_fields.get_or_insert_default();
-        }
-        let written = Written::Value(fields.len());
-        let found = self.locate(hash, key).inspect(|at| self.note_write(cx, (hash, key), *at, written));
         let (mut edited, len) = collection::edit(&mut [], fields, kind.order(), self.data.hasher);
         if let Edited::Leaf(bytes) = &mut edited {
             // A collection that is set whole is rarely edited, so it gets no spare capacity.
             bytes.truncate(Leaf(bytes).size_bytes());
         }
-        self.put(
+        let written = Written::Value(fields.len());
+        self.put_collection(
             cx,
             (hash, key),
-            found,
-            (edited.into_content(&mut Vec::new()), Form::of(kind)),
+            (kind, edited.into_content(&mut Vec::new())),
             expire_at_ms,
             written,
         );
         len
+    }
+
+    /// Like [`Keyspace::apply`], for an effect that sets the fields of `table`. Only exports read its value.
+    pub(crate) fn apply_table(&mut self, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>, table: Table) {
+        let Effect::Set { key, value: Value::Collection(kind, _), expire_at_ms } = *effect else { return };
+        self.before_change(cx, hash, effect);
+        let written = Written::Value(table.cost() as usize);
+        let content = Content::Apart(Apart::Table(Box::new(table)));
+        self.put_collection(cx, (hash, key), (kind, content), expire_at_ms, written);
+        self.changed(cx, hash, key);
+    }
+
+    /// Stores a collection under a key, whatever that holds.
+    fn put_collection(
+        &mut self,
+        cx: &Context<'_>,
+        key: (u64, &[u8]),
+        (kind, content): (Kind, Content<'_>),
+        expire_at_ms: Option<u64>,
+        written: Written,
+    ) {
+        if kind == Kind::EXPIRING_HASH {
+            self.due_fields.get_or_insert_default();
+        }
+        let found = self.locate(key.0, key.1).inspect(|at| self.note_write(cx, key, *at, written));
+        self.put(cx, key, found, (content, Form::of(kind)), expire_at_ms, written);
     }
 
     /// Takes the table of a large collection, and leaves an empty one. The key must be replaced or deleted next.
@@ -227,8 +248,7 @@ impl Keyspace {
             Some(table) => (Content::Apart(Apart::Table(table)), Written::Update),
             None => (Content::Inline(&bytes), Written::Value(bytes.len())),
         };
-        let found = self.locate(to.0, to.1).inspect(|at| self.note_write(cx, to, *at, written));
-        self.put(cx, to, found, (content, Form::of(kind)), expire_at_ms, written);
+        self.put_collection(cx, to, (kind, content), expire_at_ms, written);
     }
 
     /// Edits a collection in place, unless it outgrows its record or has shrunk a lot.

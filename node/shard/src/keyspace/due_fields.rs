@@ -8,11 +8,12 @@ use super::Keyspace;
 use crate::context::Context;
 use crate::types::{Kind, field_expiry};
 
-/// Times are those that keys expire by.
+/// Keys are identified by their 64-bit hashes, which take less memory. A collision would only leave the expiry of some fields to
+/// their next access. Times are those that keys expire by.
 #[derive(Default)]
 pub(super) struct DueFields {
-    by_key: BTreeMap<Bytes, u64>,
-    by_time: BTreeSet<(u64, Bytes)>,
+    by_key: BTreeMap<u64, u64>,
+    by_time: BTreeSet<(u64, u64)>,
 }
 
 impl DueFields {
@@ -32,27 +33,26 @@ impl Keyspace {
         self.due_fields.as_ref().is_some_and(|due| !due.by_key.is_empty())
     }
 
-    /// Looks when the first field of a key expires.
+    /// Records when the first field of a key expires.
     pub(crate) fn note_due_fields(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
         let Some(due) = &mut self.due_fields else { return };
-        if let Some((key, at_ms)) = due.by_key.remove_entry(key) {
-            due.by_time.remove(&(at_ms, key));
+        if let Some(at_ms) = due.by_key.remove(&hash) {
+            due.by_time.remove(&(at_ms, hash));
         }
         let first =
             self.data.seek(hash, key).and_then(|(_, entry)| entry.fields(Kind::EXPIRING_HASH).ok()?.at(0));
         if let Some(wall_ms) = first.and_then(|(_, value)| field_expiry::split(Kind::EXPIRING_HASH, value).0)
         {
-            let (key, at_ms) =
-                (Bytes::copy_from_slice(key), wall_ms.saturating_add_signed(-cx.wall_ahead_ms));
-            due.by_key.insert(key.clone(), at_ms);
-            due.by_time.insert((at_ms, key));
+            let at_ms = wall_ms.saturating_add_signed(-cx.wall_ahead_ms);
+            due.by_key.insert(hash, at_ms);
+            due.by_time.insert((at_ms, hash));
             self.expiring.look_again(Some(at_ms.min(self.expiring.none_before_ms())));
         }
     }
 
-    /// A key that has a field whose time has come.
+    /// Returns a key that has an expired field.
     pub(crate) fn key_with_due_fields(&self, now_ms: u64) -> Option<Bytes> {
-        let (at_ms, key) = self.due_fields.as_ref()?.by_time.first()?;
-        (*at_ms < now_ms).then(|| key.clone())
+        let (_, hash) = self.due_fields.as_ref()?.by_time.first().filter(|(at_ms, _)| *at_ms < now_ms)?;
+        self.data.find_by_hash(*hash).map(|at| Bytes::copy_from_slice(self.entry(at).key()))
     }
 }

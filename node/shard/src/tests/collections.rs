@@ -207,6 +207,22 @@ fn a_large_value_is_replicated_as_a_rename_once_all_members_know_that() {
 }
 
 #[test]
+fn a_hash_with_expiring_fields_stays_compact_as_long_as_a_plain_one() {
+    let mut rig = Rig::new();
+    let mut costs = Vec::new();
+    for number in 0..513 {
+        rig.script(&[(&format!("HSETEX h PX {} FIELDS 1 f{number} v{number}", 1000 - number), ":1")]);
+        costs.push(rig.pool.used());
+    }
+    assert!(costs[512] > 2 * costs[511], "{} and {}", costs[511], costs[512]);
+    for number in 0..400 {
+        rig.call(&format!("HSETEX compact PX {} FIELDS 1 f{number} v{number}", 1000 - number));
+    }
+    rig.now_ms += 701;
+    rig.script(&[("HLEN compact", ":300"), ("HGET compact f299", "\"v299\""), ("HGET compact f300", "nil")]);
+}
+
+#[test]
 fn a_set_of_text_is_scanned_in_pages_from_the_size_at_which_redis_does_so() {
     for (prefix, len, is_whole) in [("", 512, true), ("", 513, false), ("m", 128, true), ("m", 129, false)] {
         let members: Vec<String> = (0..len).map(|number| format!("{prefix}{number}")).collect();

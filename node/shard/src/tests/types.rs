@@ -214,6 +214,54 @@ fn sets() {
 }
 
 #[test]
+fn a_small_set_of_integers_is_scanned_in_order() {
+    let mut rig = Rig::new();
+    rig.call("SADD k 10 -3 9");
+    assert_eq!(words(rig.call("SSCAN k 0")), ["0", "-3", "9", "10"]);
+}
+
+#[test]
+fn sort_without_sorting_selects_in_the_order_of_the_key() {
+    let mut rig = Rig::new();
+    rig.script(&[("RPUSH list c a d b", ":4"), ("ZADD ranked 4 b 3 d 2 a 1 c", ":4")]);
+    let cases = [
+        ("", "c a d b"),
+        (" DESC", "b d a c"),
+        (" LIMIT 1 2", "a d"),
+        (" LIMIT 1 2 DESC", "d a"),
+        (" LIMIT -5 1 DESC", "b"),
+        (" LIMIT 3 9 DESC", "c"),
+        (" LIMIT 2 -2", "d b"),
+        (" LIMIT 9 1 DESC", ""),
+    ];
+    for key in ["list", "ranked"] {
+        for (options, expected) in cases {
+            assert_eq!(
+                words(rig.call(&format!("SORT {key} BY nosort{options}"))).join(" "),
+                expected,
+                "{options}"
+            );
+        }
+    }
+}
+
+#[test]
+fn consumers_are_counted_per_group_and_without_the_owner_of_released_entries() {
+    let mut rig = Rig::new();
+    for line in ["XADD k 1 f v", "XGROUP CREATE k a 0", "XGROUP CREATE k b 0", "XGROUP CREATE k c 0"] {
+        rig.call(line);
+    }
+    for (group, consumer) in [("a", "x"), ("a", "y"), ("a", "z"), ("b", "x")] {
+        rig.call(&format!("XREADGROUP GROUP {group} {consumer} STREAMS k >"));
+    }
+    rig.script(&[("XNACK k b FAIL IDS 1 1", ":1"), ("XGROUP DELCONSUMER k a y", ":0")]);
+    let info = words(rig.call("XINFO GROUPS k"));
+    let counts: Vec<&str> =
+        info.windows(2).filter(|pair| pair[0] == "consumers").map(|pair| &*pair[1]).collect();
+    assert_eq!(counts, ["2", "1", "0"]);
+}
+
+#[test]
 fn bits() {
     let step = |set: &mut BTreeSet<usize>, [choice, a, b]: [usize; 3], _| match choice {
         ..8 => asked(format!("SETBIT k {a} 1"), [u8::from(!set.insert(a))]),

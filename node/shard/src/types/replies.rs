@@ -84,7 +84,10 @@ pub(super) fn scan<const N: usize>(
     let ScanOptions { pattern, count, type_name: None } = ScanOptions::read(&options)? else {
         return Err(CommandError::Syntax);
     };
-    let (page, next) = store.walk_fields(request.key(), kind, count)?.scan(from, count);
+    let (mut page, next) = store.walk_fields(request.key(), kind, count)?.scan(from, count);
+    if kind == Kind::SET && from == HashPosition::START && next.is_none() {
+        super::set::sort_if_integers(&mut page, |(member, _)| member);
+    }
     let found = page
         .into_iter()
         .filter(|(name, _)| pattern.as_ref().is_none_or(|pattern| key_matches(pattern, name)));

@@ -182,6 +182,9 @@ fn combine<'s>(
     if is_common {
         sets.sort_by_cached_key(|set| set.len());
     }
+    if !is_common && keys[1..].contains(&keys[0]) {
+        return Ok(Vec::new());
+    }
     spend(sets[0].work())?;
     let mut left: Vec<&[u8]> = members(sets[0]).collect();
     for set in &sets[1..] {
@@ -191,15 +194,21 @@ fn combine<'s>(
     Ok(left)
 }
 
+/// Sorts the members of a small set of integers by value, which is the order that Redis keeps them in.
+pub(super) fn sort_if_integers<T>(members: &mut [T], text: impl Fn(&T) -> &[u8]) {
+    let value = |member: &T| parse_integer(text(member));
+    if members.len() <= SORTED_INTEGERS && members.iter().all(|member| value(member).is_some()) {
+        members.sort_by_cached_key(value);
+    }
+}
+
 /// `SMEMBERS key`; `SINTER`, `SUNION`, `SDIFF key [key ...]`
 pub(crate) fn combined<'s>(
     store: &'s mut Store<'_>,
     request: &Request<'_>,
 ) -> Result<ReplyRef<'s>, CommandError> {
     let mut members = combine(store, request.command.id, &request.args[1..])?;
-    if members.len() <= SORTED_INTEGERS && members.iter().all(|member| parse_integer(member).is_some()) {
-        members.sort_by_cached_key(|member| parse_integer(member));
-    }
+    sort_if_integers(&mut members, |member| member);
     Ok(ReplyRef::Strings(Aggregate::Set, members))
 }
 

@@ -1,12 +1,14 @@
 //! SORT and SORT_RO, of lists, sets and sorted sets.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use predis_resp::{CommandId, Reply, parse_double};
 use predis_types::limits::MAX_BULK_BYTES;
 use predis_types::{Database, key_slot};
 
 use super::{Kind, field_expiry, list};
-use crate::collection::MAX_FIELDS;
+use crate::collection::{MAX_FIELDS, Pair};
 use crate::commands::{ensure, integer, length, next, word};
 use crate::error::CommandError;
 use crate::request::Request;
@@ -20,6 +22,13 @@ struct Options<'a> {
     backwards: bool,
     by_bytes: bool,
     destination: Option<&'a [u8]>,
+}
+
+impl<'a> Options<'a> {
+    /// Returns the pattern that names the weights, or `None` if BY turns sorting off.
+    fn weights(&self) -> Option<&'a [u8]> {
+        self.by.map_or(Some(b"#"), |by| star(by).map(|_| by))
+    }
 }
 
 fn options<'a>(command: CommandId, args: &'a [&'a [u8]]) -> Result<Options<'a>, CommandError> {
@@ -110,44 +119,58 @@ fn named(store: &mut Store<'_>, database: Database, pattern: &[u8], element: &By
         .map(|entry| entry.to_bytes())
 }
 
-/// A key's elements, and whether they have an order of their own.
-fn elements(store: &mut Store<'_>, request: &Request<'_>) -> Result<(Vec<Bytes>, bool), CommandError> {
-    let Some(entry) = store.read(request.key()).map(|at| store.entry(at)) else {
-        return Ok((Vec::new(), true));
-    };
-    let kind = entry.form().kind().ok_or(CommandError::WrongType)?;
-    let (fields, copy) = (entry.fields(kind)?, Bytes::copy_from_slice);
-    if matches!(kind, Kind::LIST | Kind::SORTED_SET | Kind::SET) {
-        store.limits().base.ensure_whole(fields)?;
-    }
-    match kind {
-        Kind::LIST => Ok((fields.iter().map(|(_, element)| copy(element)).collect(), true)),
-        Kind::SORTED_SET => Ok((fields.range(0..usize::MAX).map(|(member, _)| copy(member)).collect(), true)),
-        Kind::SET => Ok((fields.iter().map(|(member, _)| copy(member)).collect(), false)),
-        _ => Err(CommandError::WrongType),
-    }
+/// Returns the ranks that LIMIT selects among `len` elements.
+fn selected_ranks(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
+    let (offset, count) = limit.unwrap_or((0, -1));
+    let start = len.min(offset.max(0) as usize);
+    start..usize::try_from(count).map_or(len, |count| len.min(start.saturating_add(count)))
 }
 
-/// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
-pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let Options { by, mut gets, limit, backwards, by_bytes, destination } =
-        options(request.command.id, request.args)?;
-    gets.extend(gets.is_empty().then_some(&b"#"[..]));
-    let (mut elements, is_ordered) = elements(store, request)?;
-    store.effects.record_work(elements.len() * gets.len());
-    let (database, mut room) = (Database::split(request.args[1]).0, 2 * MAX_BULK_BYTES);
-    let mut look_up = |pattern: &[u8], element: &Bytes| {
-        let found = named(store, database, pattern, element);
-        room = room
-            .checked_sub(pattern.len() + found.as_ref().map_or(0, Bytes::len))
-            .ok_or(CommandError::ReplyTooLong)?;
-        Ok::<_, CommandError>(found)
+/// The elements that a SORT has read.
+enum Elements {
+    /// All of them, still to be sorted.
+    All(Vec<Bytes>),
+    /// Those that LIMIT selects in the key's own order.
+    Selected(Vec<Bytes>),
+}
+
+/// Reads a key's elements. If they are not to be sorted, it reads only the selected part of a list or a sorted set.
+fn read_elements(
+    store: &mut Store<'_>,
+    request: &Request<'_>,
+    options: &Options<'_>,
+) -> Result<Elements, CommandError> {
+    let Some(entry) = store.read(request.key()).map(|at| store.entry(at)) else {
+        return Ok(Elements::Selected(Vec::new()));
     };
-    if by.is_none_or(|by| star(by).is_some()) {
+    let kind = entry.form().kind().filter(|kind| matches!(*kind, Kind::LIST | Kind::SORTED_SET | Kind::SET));
+    let kind = kind.ok_or(CommandError::WrongType)?;
+    let fields = entry.fields(kind)?;
+    let copy =
+        |(name, value): Pair<'_>| Bytes::copy_from_slice(if kind == Kind::LIST { value } else { name });
+    let limit = store.limits().base;
+    if kind == Kind::SET || options.weights().is_some() {
+        limit.ensure_whole(fields)?;
+        return Ok(Elements::All(fields.iter().map(copy).collect()));
+    }
+    let len = fields.len();
+    let Range { start, end } = selected_ranks(options.limit, len);
+    let ranks = if options.backwards { len - end..len - start } else { start..end };
+    let selected = fields.take_within(ranks, usize::MAX, options.backwards, limit)?;
+    Ok(Elements::Selected(selected.into_iter().map(copy).collect()))
+}
+
+/// Sorts elements by their weights, which `look_up` finds, and returns those that LIMIT selects.
+fn sort_and_select(
+    mut elements: Vec<Bytes>,
+    options: &Options<'_>,
+    mut look_up: impl FnMut(&[u8], &Bytes) -> Result<Option<Bytes>, CommandError>,
+) -> Result<Vec<Bytes>, CommandError> {
+    if let Some(pattern) = options.weights() {
         let mut weighed = Vec::with_capacity(elements.len());
         for element in elements {
-            let mut weight = look_up(by.unwrap_or(b"#"), &element)?;
-            let text = weight.take_if(|_| !by_bytes).filter(|text| !text.is_empty());
+            let mut weight = look_up(pattern, &element)?;
+            let text = weight.take_if(|_| !options.by_bytes).filter(|text| !text.is_empty());
             let number = text.map_or(Some(0.0), |text| parse_double(text.trim_ascii_start()));
             weighed.push((
                 number.ok_or(CommandError::Other("ERR One or more scores can't be converted into double"))?
@@ -157,19 +180,45 @@ pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         }
         weighed.sort_unstable_by(|one, other| one.0.total_cmp(&other.0).then_with(|| one.1.cmp(&other.1)));
         elements = weighed.into_iter().map(|(_, (_, element))| element).collect();
-    } else if !is_ordered {
+    } else {
         elements.sort_unstable();
     }
-    if backwards {
+    if options.backwards {
         elements.reverse();
     }
-    let (offset, count) = limit.unwrap_or((0, -1));
-    let chosen = elements.iter().skip(offset.max(0) as usize).take(count as usize);
+    Ok(elements.drain(selected_ranks(options.limit, elements.len())).collect())
+}
+
+/// Returns how many elements a SORT reads at most.
+pub(crate) fn visited_elements(request: &Request<'_>) -> usize {
+    let Ok(options) = options(request.command.id, request.args) else { return 0 };
+    if options.weights().is_some() { usize::MAX } else { selected_ranks(options.limit, usize::MAX).len() }
+}
+
+/// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
+pub(crate) fn sort(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let options = options(request.command.id, request.args)?;
+    let gets = if options.gets.is_empty() { &[&b"#"[..]] } else { &options.gets[..] };
+    let elements = read_elements(store, request, &options)?;
+    let (Elements::All(read) | Elements::Selected(read)) = &elements;
+    store.effects.record_work(read.len() * gets.len());
+    let (database, mut room) = (Database::split(request.args[1]).0, 2 * MAX_BULK_BYTES);
+    let mut look_up = |pattern: &[u8], element: &Bytes| {
+        let found = named(store, database, pattern, element);
+        room = room
+            .checked_sub(pattern.len() + found.as_ref().map_or(0, Bytes::len))
+            .ok_or(CommandError::ReplyTooLong)?;
+        Ok::<_, CommandError>(found)
+    };
+    let chosen = match elements {
+        Elements::All(all) => sort_and_select(all, &options, &mut look_up)?,
+        Elements::Selected(selected) => selected,
+    };
     ensure(chosen.len() * gets.len() <= MAX_FIELDS, "ERR SORT may answer 2097152 elements at most")?;
-    let pairs = chosen.flat_map(|element| gets.iter().map(move |get| (get, element)));
+    let pairs = chosen.iter().flat_map(|element| gets.iter().map(move |get| (get, element)));
     let found: Vec<Option<Bytes>> =
         pairs.map(|(get, element)| look_up(get, element)).collect::<Result<_, _>>()?;
-    let Some(destination) = destination else {
+    let Some(destination) = options.destination else {
         return Ok(Reply::Array(found.into_iter().map(|one| one.map_or(Reply::Null, Reply::Bulk)).collect()));
     };
     let fields = list::pack(found.iter().map(|one| one.as_deref().unwrap_or_default()), 0);

@@ -166,14 +166,16 @@ pub(crate) fn pfdebug(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     let string = lookup(store, request.key())?;
     ensure(!string.is_empty(), "ERR The specified key does not exist")?;
     let was_dense = is_dense(string);
-    let registers = union(store, request)?;
     match &*word(request.args[1]) {
         b"ENCODING" => Ok(Reply::simple(if was_dense { "dense" } else { "sparse" })),
         b"TODENSE" => {
-            set(store, request.key(), &encoding::encode(&registers, 0));
+            let string = encoding::encode(&*union(store, request)?, 0);
+            set(store, request.key(), &string);
             Ok(i64::from(!was_dense).into())
         }
-        b"GETREG" => Ok(Reply::Array(registers.iter().map(|value| i64::from(*value).into()).collect())),
+        b"GETREG" => {
+            Ok(Reply::Array(union(store, request)?.iter().map(|value| i64::from(*value).into()).collect()))
+        }
         _ => Err(CommandError::Other("ERR Unknown PFDEBUG subcommand: must be ENCODING, TODENSE or GETREG")),
     }
 }

@@ -48,8 +48,10 @@ fn coordinates(point: Point) -> Reply {
     Reply::Array(vec![Reply::Double(point.longitude), Reply::Double(point.latitude)])
 }
 
+/// Formats a distance with four decimals. Like Redis, it rounds the scaled number, which is much faster than exact formatting.
 fn rounded(distance: f64) -> Reply {
-    Reply::bulk(format!("{distance:.4}"))
+    let scaled = (distance * 10_000.0).round_ties_even() as u64;
+    Reply::bulk(format!("{}.{:04}", scaled / 10_000, scaled % 10_000))
 }
 
 /// The standard geohash, which covers the poles. Its eleventh letter has no bits.

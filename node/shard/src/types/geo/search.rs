@@ -114,9 +114,10 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     let rank = |hash: u64| set.rank(|(_, value)| score(value) < hash as f64);
     let near =
         shape.cover(centre).into_iter().flat_map(|hashes| set.range(rank(hashes.start)..rank(hashes.end)));
+    let is_inside = shape.around(centre);
     let within = near.inspect(|_| seen += 1).filter_map(|(member, value)| {
         let point = Point::of(score(value) as u64);
-        shape.has(centre, point).then(|| (member, score(value), centre.distance(point) / unit))
+        is_inside(point).then(|| (member, score(value), centre.distance(point) / unit))
     });
     let mut found: Vec<(&[u8], f64, f64)> =
         within.take(if search.any { count } else { usize::MAX }.min(limit.fields + 1)).collect();

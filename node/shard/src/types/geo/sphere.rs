@@ -24,6 +24,15 @@ fn interleave(x: u64, y: u64) -> u64 {
     (0..BITS).fold(0, |hash, bit| hash | (x >> bit & 1) << (2 * bit + 1) | (y >> bit & 1) << (2 * bit))
 }
 
+/// Returns the bits at even positions, moved together.
+fn even_bits(bits: u64) -> u64 {
+    let masks =
+        [0x3333_3333_3333_3333, 0x0f0f_0f0f_0f0f_0f0f, 0x00ff_00ff_00ff_00ff, 0xffff_0000_ffff, 0xffff_ffff];
+    (0..)
+        .zip(masks)
+        .fold(bits & 0x5555_5555_5555_5555, |bits, (step, mask)| (bits | bits >> (1 << step)) & mask)
+}
+
 fn cell(degrees: f64, most: f64) -> u64 {
     (((degrees + most) / (2.0 * most) * f64::from(1 << BITS)) as u64).min((1 << BITS) - 1)
 }
@@ -32,7 +41,7 @@ impl Point {
     /// The middle of a geohash's cell.
     pub(super) fn of(hash: u64) -> Point {
         let middle = |bits: u64, most: f64| {
-            let cell = (0..BITS).fold(0, |cell, bit| cell | (bits >> (2 * bit) & 1) << bit);
+            let cell = even_bits(bits) & ((1 << BITS) - 1);
             let edge = |cell: u64| -most + cell as f64 / f64::from(1 << BITS) * (2.0 * most);
             (edge(cell) + edge(cell + 1)) / 2.0
         };
@@ -51,7 +60,19 @@ impl Point {
 }
 
 impl Shape {
-    pub(super) fn has(self, centre: Point, point: Point) -> bool {
+    /// Returns a function that tells whether a point is inside the shape.
+    pub(super) fn around(self, centre: Point) -> impl Fn(Point) -> bool {
+        // The margin leaves points at the edge to the exact test.
+        let [east, north] = self.reach(centre).map(|degrees| degrees + 1e-6);
+        move |point| {
+            let across = (point.longitude - centre.longitude).abs();
+            let is_near = (point.latitude - centre.latitude).abs() <= north
+                && across.min(2.0 * MAX_LONGITUDE - across) <= east;
+            is_near && self.has(centre, point)
+        }
+    }
+
+    fn has(self, centre: Point, point: Point) -> bool {
         let corner = Point { longitude: centre.longitude, ..point };
         match self {
             Shape::Circle { radius } => centre.distance(point) <= radius,
@@ -61,8 +82,8 @@ impl Shape {
         }
     }
 
-    /// The geohashes of up to nine cells that cover it, the centre's first.
-    pub(super) fn cover(self, centre: Point) -> Vec<Range<u64>> {
+    /// Returns how far the shape reaches at most from its centre, in degrees of longitude and of latitude.
+    fn reach(self, centre: Point) -> [f64; 2] {
         let (east_m, north_m) = match self {
             Shape::Circle { radius } => (radius, radius),
             Shape::Box { width, height } => (width / 2.0, height / 2.0),
@@ -70,7 +91,12 @@ impl Shape {
         let north = (north_m / earth::RADIUS_M).to_degrees();
         // Meridians are closest at the edge that is nearer to a pole.
         let narrowest = (centre.latitude.abs() + north).min(MAX_LATITUDE).to_radians().cos();
-        let east = 2.0 * (east_m / earth::RADIUS_M / 2.0 / narrowest).min(1.0).asin().to_degrees();
+        [2.0 * (east_m / earth::RADIUS_M / 2.0 / narrowest).min(1.0).asin().to_degrees(), north]
+    }
+
+    /// The geohashes of up to nine cells that cover it, the centre's first.
+    pub(super) fn cover(self, centre: Point) -> Vec<Range<u64>> {
+        let [east, north] = self.reach(centre);
         let cells = (2.0 * MAX_LATITUDE / north).min(2.0 * MAX_LONGITUDE / east);
         let shift = BITS - (cells.log2() as u32).clamp(1, BITS);
         let (x, y) =
@@ -85,5 +111,31 @@ impl Shape {
             }
         }
         cover
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use predis_types::{Rng, SplitMix64};
+
+    #[test]
+    fn the_bounding_box_excludes_no_point_of_a_shape() {
+        let mut rng = SplitMix64::new(1);
+        let mut inside = 0;
+        for _ in 0..20_000 {
+            let hash = rng.below(1 << (2 * BITS));
+            let centre = Point::of(hash);
+            assert_eq!(centre.hash(MAX_LATITUDE), hash);
+            let differing_bits = rng.below(2 * u64::from(BITS) + 1);
+            let point = Point::of(hash ^ rng.below(1 << differing_bits));
+            let radius = centre.distance(point) * [1.0, 0.9, 1.1][rng.below(3) as usize];
+            for shape in [Shape::Circle { radius }, Shape::Box { width: 2.0 * radius, height: 2.0 * radius }]
+            {
+                assert_eq!(shape.around(centre)(point), shape.has(centre, point));
+                inside += usize::from(shape.has(centre, point));
+            }
+        }
+        assert!(inside > 20_000);
     }
 }

@@ -163,10 +163,12 @@ impl Options {
 /// Returns the edit that removes the entries of these ranks from the pending entries of all groups.
 fn forget_pending(stream: Stream<'_>, ranks: Range<usize>) -> Edit {
     let mut edit = Edit::default();
-    let Some(last) = stream.0.take(ranks, 1, true).pop().map(id_of) else { return edit };
+    let ends = [false, true].map(|is_last| stream.0.take(ranks.clone(), 1, is_last).pop().map(id_of));
+    let [Some(first), Some(last)] = ends else { return edit };
     for (group, _) in stream.groups() {
-        let trimmed =
-            stream.all_pending(group, None, 0..=last).filter(|pending| stream.entry(pending.id).is_some());
+        let trimmed = stream
+            .all_pending(group, None, first..=last)
+            .filter(|pending| stream.entry(pending.id).is_some());
         trimmed.for_each(|pending| edit.pending(group, Some(pending), None));
     }
     edit

@@ -121,12 +121,10 @@ pub(crate) fn remove(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     Limit { fields: limit.fields / 2, ..limit }.ensure_count(pending_count)?;
     let said = consumer.map_or(1, |_| pending_count);
     stream.all_pending(group, consumer, ALL).for_each(|pending| edit.pending(group, Some(pending), None));
-    for (name, _) in
-        stream.stored_consumers(group).filter(|(name, _)| consumer.is_none_or(|one| one == *name))
-    {
+    if let Some(name) = consumer {
         edit.consumer(group, name, None);
-    }
-    if consumer.is_none() {
+    } else {
+        stream.stored_consumers(group).for_each(|(name, _)| edit.consumer(group, name, None));
         edit.group(group, None);
     }
     store.commit_removal(request.key(), STREAM, &edit.0, 2 * pending_count)?;

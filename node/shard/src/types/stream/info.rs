@@ -108,7 +108,7 @@ pub(crate) fn groups(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let counts = Counts::of(stream);
     let groups = stream.groups().map(|(name, group)| {
         let (consumers, pending) =
-            (length(stream.consumers(name).count()), length(stream.pending_count(name, None)));
+            (length(stream.consumer_count(name)), length(stream.pending_count(name, None)));
         Reply::map(
             [("name", bulk(name)), ("consumers", consumers.into()), ("pending", pending.into())]
                 .into_iter()

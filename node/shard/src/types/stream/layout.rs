@@ -273,6 +273,16 @@ impl<'a> Stream<'a> {
         self.stored_consumers(group).filter(|(name, consumer)| !consumer.is_placeholder(name))
     }
 
+    /// Counts the consumers by rank, without visiting them.
+    pub(super) fn consumer_count(self, group: &[u8]) -> usize {
+        let prefix = tagged(CONSUMER, [group]);
+        // The tag is below 255, so some byte of the prefix can be increased.
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX).unwrap_or(0);
+        let end = [&prefix[..last], &[prefix[last] + 1]].concat();
+        let has_placeholder = self.0.get(&prefix).is_some_and(|value| consumer_of(value).is_placeholder(b""));
+        self.rank_of(&end) - self.rank_of(&prefix) - usize::from(has_placeholder)
+    }
+
     /// Returns the consumers, including the placeholder that owns the released entries.
     pub(super) fn stored_consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> {
         self.under(tagged(CONSUMER, [group])).map(|(name, value)| (name, consumer_of(value)))
