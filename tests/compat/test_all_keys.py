@@ -30,6 +30,21 @@ def test_a_standalone_server_does_not_connect_to_itself(lab):
     assert proxy_connections(node) == []
 
 
+def test_a_lone_cluster_node_does_not_connect_to_itself(lab):
+    node = lab.node("server").start()
+    node.client.ping()
+    with node.connect().monitor() as monitor:
+        node.client.mset({"bar": 1, "foo": 2})
+        assert [monitor.next_command()["command"] for _ in range(2)] == ["MSET bar 1", "MSET foo 2"]
+    assert node.client.mget("foo", "missing", "bar") == ["2", None, "1"]
+    assert node.client.delete("foo", "missing", "bar") == 2
+    check_commands_on_all_keys(node.client)
+    node.client.execute_command("FT.CREATE", "index", "SCHEMA", "name", "TAG")
+    assert all(node.client.hset(key, "name", key) for key in ("foo", "bar"))
+    node.client.execute_command("FT.DROPINDEX", "index", "DD")
+    assert (node.client.dbsize(), proxy_connections(node)) == (0, [])
+
+
 def test_a_replica_forwards_them_to_its_primary(lab):
     for node in lab.cluster(mode="standalone"):
         check_commands_on_all_keys(node.client)
@@ -40,3 +55,4 @@ def test_the_proxy_endpoint_covers_every_node(lab):
     assert cluster[0].client.dbsize() == 0
     assert [bool(proxy_connections(node)) for node in cluster] == [False, True, True]
     check_commands_on_all_keys(cluster[0].client)
+    assert proxy_connections(cluster[0]) == []

@@ -3,6 +3,7 @@
 //! This is not atomic. Other clients may see some pieces applied and others not, and a failure may leave them so.
 
 use crate::{call::Call, core::Core, error::CallError, plan::place_of, view::View};
+use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_resp::{CommandId, CommandSpec, IntegerText, Reply};
 use predis_types::{Slot, key_slot};
@@ -26,6 +27,11 @@ impl Piece<'_> {
     /// Returns the piece as a command: the name, the piece's keys with their values, and the options.
     pub fn args(&self) -> Vec<&[u8]> {
         self.spec.part(self.whole, &self.key_indexes, self.key_count.as_bytes())
+    }
+
+    /// Like [`Piece::args`], but shares the arguments with `whole`, which must be the command that was split.
+    pub fn args_from(&self, whole: &[Bytes]) -> Vec<Bytes> {
+        self.spec.part(whole, &self.key_indexes, Bytes::copy_from_slice(self.key_count.as_bytes()))
     }
 }
 

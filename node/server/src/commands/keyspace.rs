@@ -53,7 +53,7 @@ impl<'a> AllKeys<'a> {
         partition: PartitionId,
         command: &KeyspaceCommand,
     ) -> Result<Option<KeyspaceReply>, Error> {
-        let Request { server, session, spec, .. } = self.request;
+        let Request { server, session, spec, args } = self.request;
         if !self.is_proxy || self.is_local(partition) {
             let executor = &server.context.engine.executor;
             let result = executor.execute_on_keyspace(session.caller(), partition, command.clone()).await;
@@ -64,25 +64,16 @@ impl<'a> AllKeys<'a> {
             }
             match result {
                 Ok(reply) => return Ok(Some(reply)),
-                Err(rejection) if self.may_forward(rejection) => {}
+                Err(rejection)
+                    if self.is_proxy && proxy::may_forward(server, session, spec, args, rejection) => {}
                 Err(Rejection::Moved(_)) => return Ok(None),
-                Err(rejection) => return Err(self.request.partition_error(rejection, partition)),
+                Err(rejection) => return Err(server.partition_error(rejection, partition)),
             }
         }
         if !self.has_forwarded.swap(true, Relaxed) {
             server.stats.count_forwarded(session.id, 1);
         }
         proxy::forward_to_partition(self.request, partition, command).boxed().await.map(Some)
-    }
-
-    /// Returns true if the proxy should try the partition's next primary, which hides a failover from the client.
-    fn may_forward(&self, rejection: Rejection) -> bool {
-        let Request { server, session, spec, args } = self.request;
-        let may_repeat =
-            || server.proxy.upstream(session).is_ok_and(|upstream| upstream.may_repeat(spec, args));
-        self.is_proxy
-            && !rejection.is_final()
-            && (!rejection.was_executed() || rejection == Rejection::Suppressed && may_repeat())
     }
 
     /// Executes a command on every partition, and returns the replies in no particular order.

@@ -76,11 +76,13 @@ impl Request<'_> {
     fn is_admin(&self) -> bool {
         self.session.identity().as_ref().is_some_and(|identity| identity.permissions.is_admin())
     }
+}
 
-    /// Converts the rejection of a command on a whole partition into the client's error. The command has no key, so a
-    /// `MOVED` error names the partition's first slot.
-    fn partition_error(&self, rejection: Rejection, partition: PartitionId) -> Error {
-        let topology = self.server.context.topology.load();
+impl Server {
+    /// Converts the rejection of a command on a partition into the client's error. A `MOVED` error names the partition's first
+    /// slot.
+    pub(crate) fn partition_error(&self, rejection: Rejection, partition: PartitionId) -> Error {
+        let topology = self.context.topology.load();
         let slot = Slot::new(topology.partitions.slots_of(partition).start);
         slot.map_or(Error::NotServed, |slot| Error::from_rejection(rejection, slot, partition, &topology))
     }

@@ -35,7 +35,7 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         flushes.persist(caller.tenant, (!caller.is_colocated).then_some(partition)).await;
     }
     Ok(result
-        .map_err(|rejection| request.partition_error(rejection, partition))?
+        .map_err(|rejection| request.server.partition_error(rejection, partition))?
         .into_reply(|position| position))
 }
 

@@ -12,11 +12,7 @@ use crate::{
     context::NodeContext,
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
-use predis_client::{
-    RoutedCommand,
-    split::{Piece, merge, split},
-};
+use predis_client::RoutedCommand;
 use predis_engine::{Caller, OwnedCommand};
 use predis_leader::regions;
 use predis_resp::{CommandSpec, Flag, Reply};
@@ -127,31 +123,24 @@ impl LocalReader<'_> {
         replies
     }
 
-    /// Executes a read whose keys are in several slots, such as MGET. Each slot falls back to its primary separately.
-    pub(super) async fn read_across_slots(&self, caller: Caller, command: &OwnedCommand) -> Reply {
-        let spec = command.spec;
-        let args = command.borrowed_args();
-        let pieces = split(spec, &args);
-        let reads: Vec<_> = pieces.iter().map(|piece| self.read_piece(caller, spec, piece)).collect();
-        let replies = join_all(reads).await;
-        merge(spec, &pieces, replies)
-            .unwrap_or_else(|| Reply::error("ERR proxy: a node sent an unexpected reply"))
-    }
-
-    async fn read_piece(&self, caller: Caller, spec: &'static CommandSpec, piece: &Piece<'_>) -> Reply {
+    /// Executes a read on this node's replica, or on another in this region. Returns `None` if it is left to the primary.
+    pub(super) async fn read_nearby(
+        &self,
+        caller: Caller,
+        partition: PartitionId,
+        command: &OwnedCommand,
+    ) -> Option<Reply> {
         let context = self.context;
-        let partition = context.engine.partitions.count().partition_of(piece.slot);
-        let args = piece.args();
-        let command = OwnedCommand { spec, args: to_owned(&args) };
         if !is_primary_near(context, &context.topology.load(), partition)
-            && let Some(reply) = context.engine.executor.read_from_replica(caller, partition, &command)
+            && let Some(reply) = context.engine.executor.read_from_replica(caller, partition, command)
         {
-            return reply;
+            return Some(reply);
         }
-        match self.read_from_peers(&[RoutedCommand { spec, args: &args, partition }]).await.pop().flatten() {
-            Some(reply) => reply,
-            None => self.upstream.call(&command.args).await,
-        }
+        let args = command.borrowed_args();
+        self.read_from_peers(&[RoutedCommand { spec: command.spec, args: &args, partition }])
+            .await
+            .pop()
+            .flatten()
     }
 }
 

@@ -15,16 +15,18 @@ mod forward;
 mod local_reads;
 mod miss_costs;
 mod partitions;
+mod primary;
 mod replies;
 mod upstream;
 
 pub(crate) use disconnect::disconnect_on_failover_error;
 pub use failover::Failovers;
-pub(crate) use fan_out::fan_out;
+pub(crate) use fan_out::{call_split, fan_out};
 pub(crate) use forward::{Forwarder, NodeRun};
 pub(crate) use local_reads::{is_primary_near, is_replica_read, reads_own_replica};
 pub(crate) use miss_costs::{MeasuredCommands, receive_rebuilds};
 pub(crate) use partitions::forward_to_partition;
+pub(crate) use primary::{call_primary, may_forward};
 pub(crate) use replies::{invalidate_reads, record_forwarded};
 pub(crate) use upstream::{FAILURE_PREFIX, Upstream};
 
@@ -37,6 +39,8 @@ use predis_types::{Database, Secret, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
+
+const UNEXPECTED_REPLY: Error = Error::Message("proxy: a node sent an unexpected reply");
 
 /// The cluster clients through which the proxy reaches other nodes.
 pub(super) struct Proxy {

@@ -1,13 +1,12 @@
 //! Forwards one partition's share of a command on all keys, such as DBSIZE, to that partition's primary.
 
+use super::UNEXPECTED_REPLY;
 use crate::{commands::Request, error::Error};
 use bytes::Bytes;
 use predis_engine::{KeyspaceCommand, KeyspaceReply};
 use predis_resp::{Reply, parse_integer};
 use predis_shard::{HashPosition, ScanOptions, ScanPage};
 use predis_types::PartitionId;
-
-const UNEXPECTED: Error = Error::Message("proxy: a node sent an unexpected reply");
 
 /// Executes a command on a partition through the cluster client, which follows redirects and waits for a failover.
 pub(crate) async fn forward_to_partition(
@@ -37,9 +36,13 @@ pub(crate) async fn forward_to_partition(
         (Reply::Integer(count), KeyspaceCommand::Len) => Ok(KeyspaceReply::Count(count.unsigned_abs())),
         (Reply::Null, KeyspaceCommand::RandomKey) => Ok(KeyspaceReply::Key(None)),
         (Reply::Bulk(key), KeyspaceCommand::RandomKey) => Ok(KeyspaceReply::Key(Some(key))),
-        (keys, KeyspaceCommand::Keys { .. }) => parse_keys(keys).map(KeyspaceReply::Keys).ok_or(UNEXPECTED),
-        (page, KeyspaceCommand::Scan { .. }) => parse_page(page).map(KeyspaceReply::Page).ok_or(UNEXPECTED),
-        _ => Err(UNEXPECTED),
+        (keys, KeyspaceCommand::Keys { .. }) => {
+            parse_keys(keys).map(KeyspaceReply::Keys).ok_or(UNEXPECTED_REPLY)
+        }
+        (page, KeyspaceCommand::Scan { .. }) => {
+            parse_page(page).map(KeyspaceReply::Page).ok_or(UNEXPECTED_REPLY)
+        }
+        _ => Err(UNEXPECTED_REPLY),
     }
 }
 

@@ -7,11 +7,12 @@ use super::arguments::{Ids, parse_in_range, parse_keys, parse_rows};
 use crate::{
     commands::{Request, is_keyword},
     error::Error,
+    proxy,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 use predis_device::{DeviceQueue, Ring, Ticket};
-use predis_engine::{DevicePut, OwnedCommand, Rejection};
+use predis_engine::{DevicePut, OwnedCommand};
 use predis_kernels::{Keys, Rows};
 use predis_resp::{Reply, lookup};
 use predis_types::PartitionId;
@@ -139,27 +140,7 @@ impl Put<'_> {
     async fn write(&self, partition: PartitionId, args: Vec<Bytes>) -> Result<(), Error> {
         let &Request { server, session, .. } = self.request;
         let command = OwnedCommand { spec: lookup(&args)?, args };
-        let mut reply = None;
-        if self.is_local(partition) {
-            session.record_writes([partition].into_iter());
-            let executor = &server.context.engine.executor;
-            match executor.execute(session.caller(), partition, &command).await {
-                Ok(replies) => reply = replies.into_replies().and_then(|mut replies| replies.pop()),
-                Err(Rejection::Suppressed | Rejection::Interrupted) => return Err(Error::Unacknowledged),
-                Err(rejection) if rejection.is_final() => {
-                    return Err(self.request.partition_error(rejection, partition));
-                }
-                // The partition is moving, and the cluster client follows it.
-                Err(_) => {}
-            }
-        }
-        let reply = match reply {
-            Some(reply) => reply,
-            None => {
-                server.record_forwarded_write(session, partition);
-                server.proxy.upstream(session)?.call(&command.args).await
-            }
-        };
+        let (reply, _) = proxy::call_primary(server, session, partition, command).await;
         if let Reply::Error(line) = reply { Err(Error::Raw(line.to_string())) } else { Ok(()) }
     }
 

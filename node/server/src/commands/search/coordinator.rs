@@ -6,14 +6,14 @@
 use super::participant::{Task, deadline_us};
 use crate::commands::Request;
 use crate::context::retry_timeout;
-use crate::error::Error;
+use crate::{error::Error, proxy};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
-use predis_engine::LocalIndex;
+use predis_engine::{LocalIndex, OwnedCommand};
 use predis_resp::Reply;
 use predis_search::{Aggregation, Hit, Results, Search, Statistics, Summary, Table};
 use predis_types::{NodeId, PartitionId};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The pause between two attempts doubles from the first of these to the second.
@@ -62,8 +62,8 @@ pub(super) async fn summarize(request: &Request<'_>, index: &LocalIndex) -> Resu
 }
 
 /// Returns a command whose arguments are the keys of some results.
-pub(super) fn command_on(name: &'static str, hits: &[Hit]) -> Vec<Bytes> {
-    std::iter::once(name.into()).chain(hits.iter().map(|hit| hit.key.clone())).collect()
+pub(super) fn command_on(name: &'static str, hits: &[Hit]) -> OwnedCommand {
+    OwnedCommand::new(name, hits.iter().map(|hit| hit.key.clone()))
 }
 
 async fn retry<T, F: Future<Output = Result<T, Error>>>(
@@ -124,20 +124,20 @@ impl<'a> Attempt<'a> {
         let parts = self.ask_all(Task::Results(search, statistics.as_ref()), Results::decode).await?;
         let results = Results::merge(search, parts);
         if statistics.is_some() {
-            self.touch(&results.hits)?;
+            self.touch(&results.hits);
         }
         Ok(results)
     }
 
     /// Counts the results as accesses. Their nodes could not, because most of their candidates do not reach the client.
-    fn touch(&self, hits: &[Hit]) -> Result<(), Error> {
+    fn touch(&self, hits: &[Hit]) {
         let Request { server, session, .. } = self.request;
         if !hits.is_empty() && !session.caller().no_touch {
-            let upstream = server.proxy.upstream(session)?;
             let command = command_on("TOUCH", &hits[..hits.len().min(MAX_TOUCHED)]);
-            tokio::spawn(async move { upstream.call(&command).await });
+            let server = Arc::clone(server);
+            let session = Arc::clone(session);
+            tokio::spawn(async move { proxy::call_split(&server, &session, &command).await });
         }
-        Ok(())
     }
 
     async fn ask_all<T>(&self, task: Task<'_>, decode: fn(Reply) -> Option<T>) -> Result<Vec<T>, Error> {

@@ -2,7 +2,7 @@
 
 use super::{authorize, coordinator, open, unknown_index};
 use crate::commands::{Request, is_keyword, replication::ensure_not_following};
-use crate::error::Error;
+use crate::{error::Error, proxy};
 use bytes::Bytes;
 use predis_engine::LocalIndex;
 use predis_meta::{Action, ClusterState};
@@ -99,11 +99,11 @@ async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(
     authorize(request, &index.schema, KeyFlag::Delete)?;
     let args = [&request.args[1..2], &NEXT_DOCUMENTS.map(Bytes::from)].concat();
     let search = Search::parse(&index.schema, &args[1..])?;
-    let upstream = request.server.proxy.upstream(request.session)?;
     loop {
         let results = coordinator::search(request, index, &search, &args).await?;
         for hits in results.hits.chunks(DELETIONS_PER_CALL) {
-            if let Reply::Error(line) = upstream.call(&coordinator::command_on("UNLINK", hits)).await {
+            let unlink = coordinator::command_on("UNLINK", hits);
+            if let Reply::Error(line) = proxy::call_split(request.server, request.session, &unlink).await {
                 return Err(Error::Raw(line.into_owned()));
             }
         }
