@@ -89,8 +89,11 @@ pub enum ReadError {
     /// The partition's primary or epoch changed during the read.
     #[error("the primary changed while the partition was being read")]
     PrimaryChanged,
-    /// The changes that the caller had not consumed yet did not fit into the buffer.
-    #[error("the reader fell too far behind the changes made to the partition")]
+    /// The changes that the caller had not consumed yet did not fit into the buffer, or included the rename of a collection that
+    /// is too large for one change.
+    #[error(
+        "the reader fell too far behind the changes made to the partition, or a very large collection was renamed"
+    )]
     BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
     #[error("the in-sync replicas did not acknowledge the data within {COMMIT_TIMEOUT:?}")]

@@ -37,7 +37,7 @@ pub use append_log::{
 pub use backup::{Backup, BackupChunk, Cut, KeyCount, PartitionReader, ReadError};
 pub use executor::{
     Atomicity, Batch, CallError, CallMode, CoordinatedScript, DevicePut, Escalation, Executor,
-    FIRST_SCRIPT_KEY, HeldLocks, IdLookup, IdResult, IndexRequest, KeptLock, KeyCommand, KeyspaceCommand,
+    FIRST_SCRIPT_KEY, HeldLocks, IdLookup, IdResult, IndexRequest, KeyCommand, KeyspaceCommand,
     KeyspaceReply, KillCounts, LockError, LockRequest, LookupRequest, LookupResult, OUT_OF_MEMORY,
     OwnedCommand, PREFETCH_GROUP, PanicSite, Rejection, Release, ReplicaReadiness, ReplyBarrier, ReplyBuffer,
     SCRIPT_LIMIT_US, ScriptCall, ScriptCoordinator, ScriptStep, SearchError, Suppressed, SuspendedScript,
@@ -52,7 +52,7 @@ pub use memory::{
     NamedModel, ProfileBatch, ProfileSync, ShadowReport, Tiers,
 };
 pub use partitions::{
-    Batcher, Caller, Flush, Flushes, LockBan, LockSet, LockTarget, LongScript, Marks, Partitions,
+    Batcher, Caller, Flush, Flushes, KeptLock, LockBan, LockSet, LockTarget, LongScript, Marks, Partitions,
     ReplicationQueue,
 };
 pub use replicas::{

@@ -8,11 +8,9 @@
 //! The time and the lease are read once for the whole batch. That is safe because the barrier checks the lease again after the
 //! replies have been made, so a node that was paused in between sends none of them.
 
-mod kept_lock;
 mod long_running;
 mod script;
 
-pub use kept_lock::KeptLock;
 pub(super) use long_running::SuspendGuard;
 pub use script::SuspendedScript;
 
@@ -26,7 +24,9 @@ use super::{
 };
 use crate::{
     memory::{Memory, TenantTable, is_over_budget},
-    partitions::{Caller, Checkout, LocalReplica, LockScope, LockedPartition, LongScript, Timestamp},
+    partitions::{
+        Caller, Checkout, KeptLock, LocalReplica, LockScope, LockedPartition, LongScript, Timestamp,
+    },
     replication::{ChangeOrigin, EffectBuffer, EffectForms},
 };
 use arc_swap::Guard;
@@ -371,10 +371,9 @@ impl<'e> Batch<'e> {
             partition.released.notify_waiters();
         }
 
-        // Eviction locks other partitions, so it may only begin after this one is unlocked.
         if is_over_budget {
-            kept.release();
-            self.barrier.eviction = executor.memory.begin_eviction(tenant, size_bytes(), self.now.mono_us);
+            let now = if is_resumed { executor.partitions.now() } else { self.now };
+            self.barrier.eviction = executor.memory.begin_eviction(kept, tenant, size_bytes(), now);
         }
         if is_abandoned { Err(Rejection::Interrupted) } else { result }
     }

@@ -27,7 +27,7 @@ mod search;
 mod transaction;
 
 pub use barrier::{Release, ReplyBarrier, Suppressed};
-pub use batch::{Batch, KeptLock, PREFETCH_GROUP, SuspendedScript};
+pub use batch::{Batch, PREFETCH_GROUP, SuspendedScript};
 pub use bulk::{Atomicity, DevicePut, IdLookup, IdResult, LookupRequest, LookupResult};
 pub use injected_panic::PanicSite;
 pub use keyless::{publishes, time_reply};

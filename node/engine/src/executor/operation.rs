@@ -4,7 +4,7 @@
 
 use super::{Executor, Rejection, ReplyBuffer, request::borrowed};
 use crate::{
-    partitions::{Caller, LockLease, LockScope, LockTable, Waiters},
+    partitions::{Caller, LockLease, LockScope, LockTable, WaitQueue, Waiters},
     replication::EffectBuffer,
 };
 use bytes::Bytes;
@@ -172,15 +172,20 @@ impl Operation<'_> {
 
             let on_behalf_of = self.effects.on_behalf_of;
             self.effects.notify(sink, tenant, |effects| {
+                let changes = events(Some(request), effects);
+                // The destination of a rename is new even if it replaces a key, and that of MOVE is not among the arguments.
+                let renamed = changes.iter().find(|event| matches!(event.name, "rename_to" | "move_to"));
+                let renamed = renamed.map(|event| event.key).filter(|key| !absent.contains(key));
                 let mut notifications: Vec<Event<'_>> = absent
                     .into_iter()
+                    .chain(renamed)
                     .map(|key| Event { class, name, key })
                     .chain(with_new_consumer.map(|key| Event {
                         class: b't',
                         name: "xgroup-createconsumer",
                         key,
                     }))
-                    .chain(events(Some(request), effects))
+                    .chain(changes)
                     .collect();
                 if let Some(command) = on_behalf_of {
                     notifications.iter_mut().for_each(|event| event.attribute_to(command));
@@ -216,10 +221,19 @@ impl Operation<'_> {
 
     /// Executes the commands that are blocked on a key again, oldest first. Those that still find nothing stay blocked.
     pub(super) fn wake_clients_of(&mut self, key: &Bytes, own: Option<&Arc<LockLease>>) {
+        WaitQueue::ALL.into_iter().for_each(|queue| self.wake_queue(queue, key, own));
+    }
+
+    /// Implements [`Operation::wake_clients_of`] for one queue.
+    fn wake_queue(&mut self, queue: WaitQueue, key: &Bytes, own: Option<&Arc<LockLease>>) {
         let mut after = 0;
         let mut has_notified_watcher = false;
-        while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, key, after) {
+        while let Some((id, waiter)) = self.waiters.next(self.cx.tenant, queue, key, after) {
             after = id;
+            // Once the last element is taken, the other waiters need not be visited.
+            if queue == WaitQueue::Data && !self.shard.contains_key(self.cx.tenant, key) {
+                return;
+            }
             if waiter.reply_sender.is_closed() || !self.shard.wakes(self.cx.tenant, key, waiter.spec) {
                 continue;
             }

@@ -133,13 +133,14 @@ impl Executor {
         id: PartitionId,
         spec: &'static CommandSpec,
         args: &[&[u8]],
+        now_us: u64,
     ) -> Option<Rejection> {
         if let Some(reason) =
             self.partitions.read_only_reason(&caller).filter(|_| spec.flags.contains(Flag::Write))
         {
             return Some(Rejection::ReadOnly(reason));
         }
-        let mut batch = self.batch(caller, self.partitions.clock.mono_us());
+        let mut batch = self.batch(caller, now_us);
         let admits =
             |operation: &mut Operation<'_>| Ok(operation.admits(&operation.shard.request(spec, args)));
         let scope = || LockScope::of_keys(spec.keys_of(args).map(|at| args[at]));

@@ -4,7 +4,11 @@
 //! indexed. A search that sees an empty feed therefore finds all of its documents in the index.
 
 use super::{Indexes, Unavailable};
-use crate::{memory::is_over_budget, partitions::Partition, threads::block_in_place};
+use crate::{
+    memory::is_over_budget,
+    partitions::{KeptLock, Partition},
+    threads::block_in_place,
+};
 use bytes::Bytes;
 use predis_policy::Pool;
 use predis_search::{Document, Index, Schema, Source, Summary};
@@ -244,10 +248,11 @@ impl LocalIndex {
         }
         drop(contents);
         indexes.note_step(self, documents.len());
-        if self.charge(indexes, partition)
-            && let Some(pending) =
-                indexes.memory.begin_eviction(self.tenant, size_bytes, indexes.partitions.clock.mono_us())
-        {
+        let begin_eviction = || {
+            let now = indexes.partitions.now();
+            indexes.memory.begin_eviction(&mut KeptLock::default(), self.tenant, size_bytes, now)
+        };
+        if let Some(pending) = self.charge(indexes, partition).then(begin_eviction).flatten() {
             indexes.memory.finish_eviction(pending).await;
         }
         progress

@@ -1,15 +1,19 @@
 //! Evicts keys from tenants that exceed their budgets.
 //!
 //! Each partition publishes its next eviction candidates to the tenant's pool, and the pool's policy picks the best one
-//! across all partitions. Only one partition is locked at a time, and none while the pool picks. One *step* examines one
-//! candidate, which the policy may evict or keep.
+//! across all partitions. Only one partition is locked at a time. One *step* examines one candidate,
+//! which the policy may evict or keep.
 
 use super::Memory;
-use crate::{partitions::LockedPartition, replication::ChangeOrigin};
+use crate::{
+    partitions::{KeptLock, LockedPartition, Timestamp, WaitQueue},
+    replication::ChangeOrigin,
+};
+use bytes::Bytes;
 use predis_policy::Pool;
 use predis_shard::Evicted;
 use predis_types::{
-    TenantId,
+    PartitionId, TenantId,
     planted::{self, Bug},
     probe::Event,
 };
@@ -26,6 +30,9 @@ const BYTES_PER_EXTRA_STEP: usize = 64;
 
 /// The number of steps that a connection runs before it yields to other tasks. They take a few tenths of a millisecond.
 const STEPS_PER_YIELD: usize = 128;
+
+/// The number of steps after which a partition's lock is released, so that other threads get it.
+const STEPS_PER_LOCK: usize = 16;
 
 /// The number of steps per tenant in one round of background eviction. They take a few milliseconds.
 const BACKGROUND_STEPS: usize = 1_024;
@@ -65,15 +72,20 @@ impl Memory {
     /// Starts evicting after a write has taken a tenant over its budget. Returns the remaining work if a short burst is not
     /// enough. The total work is bounded by a constant plus a term for `written_bytes`, which suffices for a tenant that was
     /// within its budget before the write.
-    pub(crate) fn begin_eviction(
-        &self,
+    ///
+    /// Victims in the partition whose lock is `kept` are evicted without taking that lock again. Afterwards, `kept` may hold
+    /// the lock of another partition.
+    pub(crate) fn begin_eviction<'m>(
+        &'m self,
+        kept: &mut KeptLock<'m>,
         tenant: TenantId,
         written_bytes: usize,
-        now_us: u64,
+        now: Timestamp,
     ) -> Option<PendingEviction> {
-        self.tenants.load().record_eviction(tenant, now_us);
+        self.tenants.load().record_eviction(tenant, now.mono_us);
         let remaining_steps = step_limit(written_bytes) - STEPS_PER_YIELD;
-        self.evict_tenant(tenant, STEPS_PER_YIELD).then_some(PendingEviction { tenant, remaining_steps })
+        let has_more = self.run_steps(kept, tenant, STEPS_PER_YIELD, now);
+        has_more.then_some(PendingEviction { tenant, remaining_steps })
     }
 
     /// Completes the work that [`Memory::begin_eviction`] left, yielding to other tasks between bursts.
@@ -91,9 +103,24 @@ impl Memory {
     /// Runs up to `max_steps` steps for a tenant. Returns true if it used all of them, so that more work may remain. Returns
     /// false if the tenant is within its budget or nothing can be evicted right now.
     fn evict_tenant(&self, tenant: TenantId, max_steps: usize) -> bool {
+        self.run_steps(&mut KeptLock::default(), tenant, max_steps, self.partitions.now())
+    }
+
+    /// Implements [`Memory::evict_tenant`] for a caller that may hold a partition's lock.
+    fn run_steps<'m>(
+        &'m self,
+        kept: &mut KeptLock<'m>,
+        tenant: TenantId,
+        max_steps: usize,
+        mut now: Timestamp,
+    ) -> bool {
         let mut version = self.tenants.version();
         let mut table = self.tenants.load();
-        for _ in 0..max_steps {
+        for step in 1..=max_steps {
+            if step % STEPS_PER_LOCK == 0 {
+                kept.release();
+                now = self.partitions.now();
+            }
             // The tenant may get a new pool, or be removed, between two steps.
             self.tenants.refresh(&mut version, &mut table);
             let Some(pool) = table.pool(tenant) else { return false };
@@ -101,9 +128,12 @@ impl Memory {
                 return false;
             }
             let Some((partition_index, class)) = pool.victim() else { return false };
-            if !self.evict_candidate(tenant, table.is_quorum(tenant), pool, partition_index, class) {
+            let partition = self.partitions.all().get(partition_index);
+            let Some(locked) = partition.and_then(|partition| kept.lock_unless_busy(partition)) else {
                 return false;
-            }
+            };
+            let origin = ChangeOrigin { tenant, is_quorum: table.is_quorum(tenant), at_us: now.mono_us };
+            self.evict_candidate(locked, PartitionId(partition_index as u16), class, pool, origin, now);
         }
         true
     }
@@ -163,22 +193,21 @@ impl Memory {
         self.needs_eviction.load(Relaxed) && self.evict_all_tenants(BACKGROUND_STEPS)
     }
 
-    /// Runs one step: a partition examines its next candidate in the policy's `class`. Returns false if the partition's lock
-    /// could not be taken in time.
+    /// Runs one step: a partition examines its next candidate in the policy's `class`.
     ///
     /// A partition that is paused, is not a primary, or no longer uses `pool` is withdrawn from the pool instead, so that
     /// the next step picks another partition.
     fn evict_candidate(
         &self,
-        tenant: TenantId,
-        is_quorum: bool,
-        pool: &Arc<Pool>,
-        partition_index: usize,
+        locked: &mut LockedPartition,
+        id: PartitionId,
         class: usize,
-    ) -> bool {
-        let Some(partition) = self.partitions.all().get(partition_index) else { return false };
-        let Some(mut locked) = partition.lock_unless_busy() else { return false };
-        let now = self.partitions.now();
+        pool: &Arc<Pool>,
+        origin: ChangeOrigin,
+        now: Timestamp,
+    ) {
+        let tenant = origin.tenant;
+        let partition_index = usize::from(id.0);
         let rng = locked.random();
         let is_same_pool = |other: &Arc<Pool>| Arc::ptr_eq(other, pool);
         // `republish` undoes this withdrawal.
@@ -189,10 +218,9 @@ impl Memory {
         };
         if locked.is_frozen() {
             // The partition must not change during a switchover, a script or a long command.
-            skip_for_now(&mut locked.skipped_by_eviction);
-            return true;
+            return skip_for_now(&mut locked.skipped_by_eviction);
         }
-        let LockedPartition { replica, locks, skipped_by_eviction, .. } = &mut *locked;
+        let LockedPartition { replica, locks, waiters, skipped_by_eviction, .. } = locked;
         match replica {
             Some(replica)
                 if replica.as_primary().is_some() && replica.pools.get(tenant).is_some_and(is_same_pool) =>
@@ -210,13 +238,17 @@ impl Memory {
                     Evicted::Key { .. } => locks.kept_victims = 0,
                     Evicted::Again | Evicted::Empty => {}
                 }
+                if let Evicted::Key { key, .. } = &evicted
+                    && !waiters.is_empty()
+                {
+                    waiters.clear_queue(tenant, WaitQueue::GroupReaders, &Bytes::copy_from_slice(key));
+                }
                 if locks.kept_victims > MAX_KEPT_VICTIMS && evicted == Evicted::Locked {
                     skip_for_now(skipped_by_eviction);
                 }
                 // Replicas never evict on their own, so the eviction is replicated like a write.
                 if !planted::active(Bug::EvictionUntold) {
-                    let origin = ChangeOrigin { tenant, is_quorum, at_us: now.mono_us };
-                    self.replication.deliver(partition.id, replica, origin, &effects);
+                    self.replication.deliver(id, replica, origin, &effects);
                 }
                 if let Evicted::Key { key, .. } = evicted
                     && self.partitions.probe.is_watching()
@@ -226,6 +258,5 @@ impl Memory {
             }
             _ => pool.withdraw(partition_index),
         }
-        true
     }
 }

@@ -119,7 +119,7 @@ impl Memory {
             return;
         }
         let rng = locked.random();
-        let LockedPartition { replica: Some(replica), locks, .. } = &mut *locked else { return };
+        let LockedPartition { replica: Some(replica), locks, waiters, .. } = &mut *locked else { return };
         let table = self.tenants.load();
         for (tenant, due_ms) in next_expiry_by_tenant(replica) {
             let now = self.partitions.now();
@@ -134,6 +134,7 @@ impl Memory {
             let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
             let is_locked = |key: &[u8]| locks.protects(tenant, key, now.mono_us);
             outcome.removed += shard.expire(&cx, limit, &is_locked, &mut effects);
+            waiters.clear_orphaned_readers(tenant, |key| shard.contains_key(tenant, key));
             if let Some(next_ms) = shard.next_expiry_ms(tenant) {
                 outcome.record_due(next_ms);
                 step.keyspaces_behind += usize::from(next_ms < now.steady.steady_ms);

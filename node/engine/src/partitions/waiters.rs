@@ -4,7 +4,7 @@
 
 use super::caller::Caller;
 use bytes::Bytes;
-use predis_resp::{CommandSpec, Reply};
+use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
@@ -22,10 +22,24 @@ pub(crate) struct Waiter {
     pub(crate) reply_sender: oneshot::Sender<Reply>,
 }
 
-/// Records that a waiter waits for a key. The field order sorts the waiters of each key by arrival.
+/// Each key has two queues of waiters, so that the removal of a key visits only those that it concerns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WaitQueue {
+    /// Commands that keep waiting while the key is missing.
+    Data,
+    /// XREADGROUP, which fails when its stream is removed.
+    GroupReaders,
+}
+
+impl WaitQueue {
+    pub(crate) const ALL: [WaitQueue; 2] = [WaitQueue::Data, WaitQueue::GroupReaders];
+}
+
+/// Records that a waiter waits for a key. The field order sorts each queue by arrival.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct IndexEntry {
     tenant: TenantId,
+    queue: WaitQueue,
     key: Bytes,
     waiter_id: u64,
 }
@@ -35,8 +49,11 @@ impl Waiter {
     fn index_entries(&self, waiter_id: u64) -> impl Iterator<Item = IndexEntry> {
         // A command with exactly two keys, such as `BLMOVE`, waits only for the first. The second is the destination.
         let count = if self.spec.keys.last == 2 { 1 } else { usize::MAX };
+        let queue =
+            if self.spec.id == CommandId::Xreadgroup { WaitQueue::GroupReaders } else { WaitQueue::Data };
         self.spec.keys_of(&self.args).take(count).map(move |position| IndexEntry {
             tenant: self.caller.tenant,
+            queue,
             key: self.args[position].clone(),
             waiter_id,
         })
@@ -81,14 +98,37 @@ impl Waiters {
 
     /// Drops the waiters for a key, which makes their clients retry.
     pub(crate) fn clear_key(&mut self, tenant: TenantId, key: &Bytes) {
-        while let Some((id, _)) = self.next(tenant, key, 0) {
+        WaitQueue::ALL.into_iter().for_each(|queue| self.clear_queue(tenant, queue, key));
+    }
+
+    /// Drops the waiters in one queue of a key, which makes their clients retry.
+    pub(crate) fn clear_queue(&mut self, tenant: TenantId, queue: WaitQueue, key: &Bytes) {
+        while let Some((id, _)) = self.next(tenant, queue, key, 0) {
             self.remove(id);
         }
     }
 
-    /// Returns the earliest waiter for `key` whose ID is greater than `after_id`, together with its ID.
-    pub(crate) fn next(&self, tenant: TenantId, key: &Bytes, after_id: u64) -> Option<(u64, &Waiter)> {
-        let bound = |waiter_id| IndexEntry { tenant, key: key.clone(), waiter_id };
+    /// Drops the group readers whose stream no longer exists. Their clients retry, and get the error.
+    pub(crate) fn clear_orphaned_readers(&mut self, tenant: TenantId, exists: impl Fn(&[u8]) -> bool) {
+        let queue = WaitQueue::GroupReaders;
+        let first = IndexEntry { tenant, queue, key: Bytes::new(), waiter_id: 0 };
+        let readers = self.by_key.range(first..).take_while(|entry| entry.tenant == tenant);
+        let orphaned: Vec<u64> =
+            readers.filter(|entry| !exists(&entry.key)).map(|entry| entry.waiter_id).collect();
+        for id in orphaned {
+            self.remove(id);
+        }
+    }
+
+    /// Returns the earliest waiter in a queue of `key` whose ID is greater than `after_id`, together with its ID.
+    pub(crate) fn next(
+        &self,
+        tenant: TenantId,
+        queue: WaitQueue,
+        key: &Bytes,
+        after_id: u64,
+    ) -> Option<(u64, &Waiter)> {
+        let bound = |waiter_id| IndexEntry { tenant, queue, key: key.clone(), waiter_id };
         let id = self.by_key.range(bound(after_id + 1)..bound(u64::MAX)).next()?.waiter_id;
         Some((id, self.by_id.get(&id)?.as_ref()))
     }

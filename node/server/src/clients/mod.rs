@@ -69,6 +69,11 @@ impl Clients {
         self.lock().len()
     }
 
+    /// Returns the session of the open connection with this id.
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<Session>> {
+        self.lock().get(&id).cloned()
+    }
+
     /// Returns the sessions of all open connections, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
         self.lock().values().cloned().collect()

@@ -6,6 +6,7 @@ use crate::error::{Error, quoted};
 use bytes::Bytes;
 use predis_client::mark::{Mark, Usage};
 use predis_resp::{CommandId, Reply, parse_integer};
+use std::collections::BTreeSet;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// Executes one of the CLIENT subcommands of this module.
@@ -65,8 +66,7 @@ fn unblock(request: &Request<'_>) -> Result<Reply, Error> {
     } else {
         Reply::NullArray
     };
-    let sessions = visible_sessions(request);
-    let target = sessions.iter().find(|session| session.id as i64 == id);
+    let target = u64::try_from(id).ok().and_then(|id| visible_session(request, id));
     Ok(i64::from(target.is_some_and(|session| session.unblock(reply))).into())
 }
 
@@ -124,32 +124,38 @@ fn set_info(session: &Session, option: &Bytes, value: &Bytes) -> Result<Reply, E
 
 /// Executes `CLIENT LIST [TYPE type | ID id ...]`.
 fn list(request: &Request<'_>) -> Result<Reply, Error> {
-    let all = visible_sessions(request);
     let sessions = match &request.args[2..] {
-        [] => all,
+        [] => visible_sessions(request),
         [option, kind] if is_keyword(option, "TYPE") => {
             let kind = parse_client_type(kind)?;
-            all.into_iter().filter(|session| session.client_type() == kind).collect()
+            visible_sessions(request).into_iter().filter(|session| session.client_type() == kind).collect()
         }
         [option, ids @ ..] if is_keyword(option, "ID") && !ids.is_empty() => {
-            let ids = ids.iter().map(parse_client_id).collect::<Result<Vec<u64>, Error>>()?;
-            all.into_iter().filter(|session| ids.contains(&session.id)).collect()
+            let ids = ids.iter().map(parse_client_id).collect::<Result<BTreeSet<u64>, Error>>()?;
+            ids.into_iter().filter_map(|id| visible_session(request, id)).collect()
         }
         _ => return Err(Error::Syntax),
     };
     Ok(verbatim(describe_sessions(request, &sessions)))
 }
 
-/// Returns the connections that the user may see: all of them with cluster scope, and otherwise the authenticated
-/// connections of the user's tenant.
+/// Returns true if the user may see a connection: any with cluster scope, and otherwise an authenticated connection of the
+/// user's tenant.
+fn is_visible(request: &Request<'_>, session: &Session) -> bool {
+    let is_of_tenant = || session.identity().is_some() && session.tenant() == request.session.tenant();
+    !session.is_killed() && (request.has_cluster_scope() || is_of_tenant())
+}
+
+/// Returns the connections that the user may see.
 pub(super) fn visible_sessions(request: &Request<'_>) -> Vec<Arc<Session>> {
-    let tenant = request.session.tenant();
     let mut all = request.server.clients.all();
-    all.retain(|session| !session.is_killed());
-    if !request.has_cluster_scope() {
-        all.retain(|session| session.identity().is_some() && session.tenant() == tenant);
-    }
+    all.retain(|session| is_visible(request, session));
     all
+}
+
+/// Returns the connection with this id, if the user may see it.
+fn visible_session(request: &Request<'_>, id: u64) -> Option<Arc<Session>> {
+    request.server.clients.get(id).filter(|session| is_visible(request, session))
 }
 
 /// Parses a client id, which must be positive.

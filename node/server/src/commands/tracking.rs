@@ -37,11 +37,8 @@ async fn set_tracking(request: &Request<'_>) -> Result<Reply, Error> {
     let current = session.tracking().as_deref().cloned();
     let mode = current.map_or(Ok(mode.clone()), |current| merge_modes(current, mode))?;
     // Invalidation messages contain key names, so they must not be redirected to another tenant.
-    let is_redirect_target = |other: &std::sync::Arc<crate::clients::session::Session>| {
-        Some(other.id) == mode.redirect && other.identity().is_some() && other.tenant() == session.tenant()
-    };
-    let target =
-        mode.redirect.and_then(|_| request.server.clients.all().into_iter().find(is_redirect_target));
+    let target = mode.redirect.and_then(|id| request.server.clients.get(id));
+    let target = target.filter(|other| other.identity().is_some() && other.tenant() == session.tenant());
     if target.is_some() != mode.redirect.is_some() {
         return Err(Error::Message("The client ID you want redirect to does not exist"));
     }

@@ -491,11 +491,15 @@ impl Connection {
 
     /// Buffers the reply of an executed command.
     pub(crate) async fn reply(&mut self, spec: &CommandSpec, reply: &Reply) -> io::Result<()> {
+        self.buffer_reply(spec, reply);
+        self.flush_if_full().await
+    }
+
+    fn buffer_reply(&mut self, spec: &CommandSpec, reply: &Reply) {
         if let Reply::Error(message) = reply {
             self.record_failure(spec, message);
         }
         self.output.push(reply, self.session.protocol());
-        self.flush_if_full().await
     }
 
     /// Buffers the reply of an executed command that the engine has already encoded in this connection's protocol.
@@ -512,14 +516,20 @@ impl Connection {
         spec: &'static CommandSpec,
         result: Result<Reply, Error>,
     ) -> io::Result<()> {
+        self.buffer_result(spec, result);
+        self.flush_if_full().await
+    }
+
+    /// Like [`Connection::complete`], but never flushes.
+    pub(crate) fn buffer_result(&mut self, spec: &'static CommandSpec, result: Result<Reply, Error>) {
         match result {
             Ok(reply) => {
                 self.session.record_command(spec.id);
                 let nanos = self.lap_ns(self.now_us());
                 self.record_calls(spec.id, 1, nanos);
-                self.reply(spec, &reply).await
+                self.buffer_reply(spec, &reply);
             }
-            Err(error) => self.reject(Some(spec), error).await,
+            Err(error) => self.buffer_rejection(Some(spec), error),
         }
     }
 

@@ -25,7 +25,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use predis_engine::{Caller, OwnedCommand, Rejection};
-use predis_resp::{LONG_BYTES, Reply};
+use predis_resp::{CommandSpec, LONG_BYTES, Reply};
 use std::{
     io,
     ops::ControlFlow,
@@ -101,6 +101,13 @@ pub(crate) async fn execute_deferred(connection: &mut Connection) -> io::Result<
     }
 }
 
+/// Returns true if a blocking command has to pass the [`pop_gate`].
+pub(super) fn is_gated(connection: &Connection, spec: &CommandSpec) -> bool {
+    spec.may_write()
+        && connection.session.listener == ListenerKind::Proxy
+        && !connection.server.context.is_standalone()
+}
+
 /// Executes a blocking command, waits for it until its deadline, and buffers its reply.
 async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Result<()> {
     let spec = blocked.command.spec;
@@ -108,9 +115,7 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     connection.session.record_commands(spec.id, 0);
     insight::monitor(connection, spec, &blocked.command.args);
 
-    let is_gated = spec.may_write()
-        && connection.session.listener == ListenerKind::Proxy
-        && !connection.server.context.is_standalone();
+    let is_gated = is_gated(connection, spec);
     if is_gated
         && let Some(delay) = connection.server.begin_pop(&connection.session)
         && let Some(reply) = Box::pin(blocked.wait_at_gate(connection, delay)).await?

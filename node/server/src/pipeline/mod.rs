@@ -13,6 +13,7 @@ pub(crate) mod blocking;
 pub(crate) mod dispatch;
 mod forwarding;
 pub(crate) mod ordered;
+mod pop;
 mod publish;
 mod renamed;
 mod replies;
@@ -32,7 +33,8 @@ use crate::{
     pipeline::{dispatch::Plan, routing::Location},
     proxy::{self, NodeRun},
     pubsub::ordering::publishing_partition,
-    transaction,
+    stats::insight,
+    transaction::{self, Enqueued},
 };
 use futures_util::future::join;
 use predis_access::Identity;
@@ -41,7 +43,7 @@ use predis_engine::{
     Batch, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier,
     ReplyBuffer, Suppressed, publishes,
 };
-use predis_resp::{CommandSpec, Flag, lookup};
+use predis_resp::{CommandId, CommandSpec, Flag, lookup};
 use predis_router::Topology;
 use predis_shard::{Request, Shard};
 use predis_types::{PartitionId, Slot};
@@ -215,13 +217,22 @@ impl<'p> Pipeline<'p> {
         let mut now_us = self.connection.started_us;
         loop {
             // Between MULTI and EXEC, requests are queued instead of executed.
-            while self.connection.transaction.is_open()
-                && self.next < self.end
-                && Box::pin(transaction::enqueue(self.connection, self.requests.get(self.next))).await?
-            {
+            while self.connection.transaction.is_open() && self.next < self.end {
+                let args = self.requests.get(self.next);
+                match transaction::enqueue(self.connection, args)? {
+                    Enqueued::Replied if self.connection.is_output_full() => {
+                        Box::pin(self.connection.flush()).await?
+                    }
+                    Enqueued::Replied => {}
+                    Enqueued::Exec(spec) => {
+                        Box::pin(transaction::exec(self.connection, spec)).await?;
+                        insight::monitor(self.connection, spec, args);
+                    }
+                    Enqueued::Outside => break,
+                }
                 self.next += 1;
                 if !self.connection.transaction.is_open() {
-                    if self.connection.session.is_closing() {
+                    if self.next == self.end || self.connection.session.is_closing() {
                         return Ok(self.next);
                     }
                     // EXEC may have taken long.
@@ -266,9 +277,15 @@ impl<'p> Pipeline<'p> {
                     Box::pin(self.connection.server.context.channels.bus.wait_while_congested()).await
                 }
                 BatchEnd::Other(plan) => {
-                    let plan = dispatch::apply_quota(plan, &self.connection.session, now_us);
-                    Box::pin(single::execute_plan(self.connection, plan, self.requests.to_owned(self.next)))
-                        .await?;
+                    match dispatch::apply_quota(plan, &self.connection.session, now_us) {
+                        Plan::Transaction(spec) if spec.id == CommandId::Multi => {
+                            transaction::begin(self.connection, spec, self.requests.get(self.next))
+                        }
+                        plan => {
+                            let args = self.requests.to_owned(self.next);
+                            Box::pin(single::execute_plan(self.connection, plan, args)).await?
+                        }
+                    }
                     self.next += 1;
                     if self.next == self.end
                         || self.connection.deferred.is_some()
@@ -382,6 +399,20 @@ impl<'p> Pipeline<'p> {
                             break reason;
                         }
                     }
+                    (Plan::Unbatched(spec, Some(slot)), _) if !spec.runs_script() => {
+                        let partition = colocated.unwrap_or_else(|| partitions.partition_of(slot));
+                        let args = requests.get(self.next);
+                        let is_local = is_local(spec, partition);
+                        let hash = batch.hash_of(spec, args);
+                        let command = PlannedCommand { args, spec, slot, partition, is_local, hash };
+                        // A command that goes on to block would be charged to the rate limit twice.
+                        if limited.is_some() || !self.try_pop(&mut batch, &command) {
+                            break BatchEnd::Other(Plan::Unbatched(spec, Some(slot)));
+                        }
+                        if batch.must_end() || self.connection.is_output_full() {
+                            break BatchEnd::Full;
+                        }
+                    }
                     (Plan::Node(spec), _) => {
                         let Some(partition) = publishing_partition(context, &self.connection.session, spec)
                         else {
@@ -429,6 +460,21 @@ impl<'p> Pipeline<'p> {
         command: &PlannedCommand<'_>,
         is_readonly: bool,
     ) -> Result<(), Rejection> {
+        let start = self.connection.output.bytes.len();
+        self.execute_on_engine(batch, kept, command, is_readonly)?;
+        self.complete_executed(command, start);
+        Ok(())
+    }
+
+    /// Executes the next request and buffers its reply, but stays at the request.
+    #[inline(always)]
+    fn execute_on_engine<'e>(
+        &mut self,
+        batch: &mut Batch<'e>,
+        kept: &mut KeptLock<'e>,
+        command: &PlannedCommand<'_>,
+        is_readonly: bool,
+    ) -> Result<(), Rejection> {
         let &PlannedCommand { args, spec, partition, hash, .. } = command;
         let connection = &mut *self.connection;
         let session = &connection.session;
@@ -438,10 +484,14 @@ impl<'p> Pipeline<'p> {
             tracked_reader: session.tracked_reader(),
             may_use_replica: is_readonly && spec.flags.contains(Flag::Readonly),
         };
-        let start = connection.output.bytes.len();
-        batch.execute_keeping(kept, &command, &mut connection.output)?;
+        batch.execute_keeping(kept, &command, &mut connection.output)
+    }
+
+    /// Like [`Pipeline::complete_command`], for a command that this node has executed, and whose reply begins at `start`.
+    #[inline(always)]
+    fn complete_executed(&mut self, command: &PlannedCommand<'_>, start: usize) {
+        let &PlannedCommand { spec, partition, .. } = command;
         self.complete_command(BufferedReply { spec, partition, start, source: ReplySource::Executed });
-        Ok(())
     }
 
     /// Adds the reply of the next request to the batch, and moves past that request.

@@ -1,6 +1,6 @@
 //! PUBLISH and SPUBLISH in a batch. They are part of one only if a [primary orders them](crate::pubsub::ordering).
 
-use super::{BatchEnd, BufferedReply, Pipeline, PlannedCommand, ReplySource};
+use super::{BatchEnd, Pipeline, PlannedCommand};
 use predis_engine::{Batch, Rejection};
 use predis_router::Topology;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -37,7 +37,7 @@ impl<'p> Pipeline<'p> {
         };
         let start = self.connection.output.bytes.len();
         self.connection.output.push(&reply, self.connection.session.protocol());
-        self.complete_command(BufferedReply { spec, partition, start, source: ReplySource::Executed });
+        self.complete_executed(command, start);
         Continue(())
     }
 }

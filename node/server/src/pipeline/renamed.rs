@@ -37,8 +37,8 @@ pub(super) async fn execute(
             return execute_range(connection, requests, index..renamed.unwrap_or(requests.len())).await;
         }
         Resolved::Hidden => {
-            transaction::abort(connection, None, LookupError::unknown_command(requests.get(index)).into())
-                .await?
+            transaction::abort(connection, None, LookupError::unknown_command(requests.get(index)).into());
+            connection.flush_if_full().await?
         }
         Resolved::Alias(spec) => {
             let mut args = requests.to_owned(index);

@@ -312,9 +312,9 @@ impl Channels {
         notified.into_values().for_each(|session| session.push_message(&push));
     }
 
-    /// Returns the tenant's channels or patterns of one kind that have subscribers on this node.
-    pub(crate) fn active_names(&self, tenant: TenantId, kind: SubscriptionKind) -> Vec<Bytes> {
-        lock(&self.subscribers).get(&(tenant, kind)).into_iter().flat_map(BTreeMap::keys).cloned().collect()
+    /// Returns how many of the tenant's channels or patterns of one kind have subscribers on this node.
+    pub(crate) fn active_count(&self, tenant: TenantId, kind: SubscriptionKind) -> usize {
+        lock(&self.subscribers).get(&(tenant, kind)).map_or(0, BTreeMap::len)
     }
 
     /// Returns this node's reply to the cluster bus message of a PUBSUB subcommand.

@@ -146,7 +146,15 @@ pub(crate) fn discard(connection: &mut Connection) -> TransactionState {
     std::mem::take(&mut connection.transaction)
 }
 
-/// Executes MULTI, WATCH or a related command while no transaction is open, and buffers its reply.
+/// Executes MULTI while no transaction is open, and buffers its reply without flushing.
+pub(crate) fn begin(connection: &mut Connection, spec: &'static CommandSpec, args: &[&[u8]]) {
+    connection.transaction.queue = Some(Queue::default());
+    connection.session.set_queued_count(Some(0));
+    insight::monitor(connection, spec, args);
+    connection.buffer_result(spec, Ok(Reply::ok()));
+}
+
+/// Executes WATCH or a related command while no transaction is open, and buffers its reply.
 pub(crate) async fn execute_control(
     connection: &mut Connection,
     spec: &'static CommandSpec,
@@ -155,11 +163,6 @@ pub(crate) async fn execute_control(
     let command = OwnedCommand { spec, args };
     let args = &command.args;
     let result = match spec.id {
-        CommandId::Multi => {
-            connection.transaction.queue = Some(Queue::default());
-            connection.session.set_queued_count(Some(0));
-            Ok(Reply::ok())
-        }
         CommandId::Watch => watch(connection, &command).await,
         CommandId::Unwatch => {
             connection.transaction.watched.clear();
@@ -251,36 +254,41 @@ async fn watch(connection: &mut Connection, command: &OwnedCommand) -> Result<Re
     Ok(Reply::ok())
 }
 
-/// Handles a request while a transaction is open, which usually means queueing it. Returns false for QUIT and RESET: they
-/// discard the transaction, and the caller still has to execute them.
-pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::Result<bool> {
+/// What remains to be done for a request that has arrived while a transaction is open.
+pub(crate) enum Enqueued {
+    /// Nothing: its reply has been buffered.
+    Replied,
+    /// It is EXEC, for [`exec`].
+    Exec(&'static CommandSpec),
+    /// It is QUIT or RESET, which has discarded the transaction and has to be executed as usual.
+    Outside,
+}
+
+/// Handles a request while a transaction is open, which usually means queueing it. It never flushes.
+pub(crate) fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::Result<Enqueued> {
     use CommandId::{Discard, Exec, Multi, Quit, Reset, Watch};
-    let identity = connection.session.identity().as_ref().cloned();
+    let identity = connection.session.identity();
     match plan(connection.session.listener, identity.as_deref(), args) {
         Plan::Http => return Err(connection.abort_http()),
         Plan::Node(spec) if matches!(spec.id, Reset | Quit) => {
             discard(connection);
-            return Ok(false);
+            return Ok(Enqueued::Outside);
         }
         // As in Redis, these two errors do not abort the transaction.
         Plan::Transaction(spec) if spec.id == Multi => {
-            connection.reject(Some(spec), Error::Message("MULTI calls can not be nested")).await?
+            connection.buffer_rejection(Some(spec), Error::Message("MULTI calls can not be nested"))
         }
         Plan::Transaction(spec) if spec.id == Watch => {
-            connection.reject(Some(spec), Error::Message("WATCH inside MULTI is not allowed")).await?
+            connection.buffer_rejection(Some(spec), Error::Message("WATCH inside MULTI is not allowed"))
         }
         Plan::Transaction(spec) if spec.id == Discard => {
             discard(connection);
             connection.session.clear_caching_override();
             insight::monitor(connection, spec, args);
-            connection.complete(spec, Ok(Reply::ok())).await?;
+            connection.buffer_result(spec, Ok(Reply::ok()));
         }
-        Plan::Transaction(spec) if spec.id == Exec => {
-            // Unboxed, this future would be allocated and copied for every queued command too.
-            Box::pin(exec(connection, spec)).await?;
-            insight::monitor(connection, spec, args);
-        }
-        Plan::Rejected { spec, error } => abort(connection, spec, error).await?,
+        Plan::Transaction(spec) if spec.id == Exec => return Ok(Enqueued::Exec(spec)),
+        Plan::Rejected { spec, error } => abort(connection, spec, error),
         ref plan @ (Plan::Keys(spec, _)
         | Plan::Unbatched(spec, _)
         | Plan::Node(spec)
@@ -296,12 +304,12 @@ pub(crate) async fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::
                 error.map_or(Ok(keys), Err)
             });
             match checked {
-                Ok(keys) => push(connection, spec, args, keys).await?,
-                Err(error) => abort(connection, Some(spec), error).await?,
+                Ok(keys) => push(connection, spec, args, keys),
+                Err(error) => abort(connection, Some(spec), error),
             }
         }
     }
-    Ok(true)
+    Ok(Enqueued::Replied)
 }
 
 /// Checks that a command may be part of a transaction, and returns where its keys are.
@@ -347,7 +355,13 @@ fn precheck(
         return (connection.session.listener == ListenerKind::Cluster).then_some(redirect);
     }
     let executor = &connection.server.context.engine.executor;
-    let rejection = executor.precheck(connection.session.caller(), location.partition, spec, args)?;
+    let rejection = executor.precheck(
+        connection.session.caller(),
+        location.partition,
+        spec,
+        args,
+        connection.started_us,
+    )?;
     Some(location.error(connection, rejection))
 }
 
@@ -372,17 +386,12 @@ fn runs_in_partition(connection: &Connection, spec: &CommandSpec) -> bool {
 }
 
 /// Adds a command to the open transaction, and replies QUEUED.
-async fn push(
-    connection: &mut Connection,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
-    keys: Keys,
-) -> io::Result<()> {
+fn push(connection: &mut Connection, spec: &'static CommandSpec, args: &[&[u8]], keys: Keys) {
     let queue = connection.transaction.queue.get_or_insert_default();
     queue.arg_count += args.len() + 1;
     queue.size_bytes += args.iter().map(|arg| arg.len() + ARG_OVERHEAD_BYTES).sum::<usize>();
     if queue.arg_count > QUEUED_ARGS || queue.size_bytes > MAX_BULK_BYTES {
-        return abort(connection, Some(spec), Error::TooMuchQueued).await;
+        return abort(connection, Some(spec), Error::TooMuchQueued);
     }
     // An aborted transaction will never run, so its commands are not kept.
     if !queue.is_aborted {
@@ -391,16 +400,11 @@ async fn push(
         connection.session.set_queued_count(Some(queue.commands.len()));
         connection.session.buffered.transaction.store(queue.size_bytes as u64, Relaxed);
     }
-    connection.output.push(&Reply::simple("QUEUED"), connection.session.protocol());
-    connection.flush_if_full().await
+    connection.output.bytes.extend_from_slice(b"+QUEUED\r\n");
 }
 
 /// Rejects a command, and marks the transaction so that EXEC will fail. A rejected EXEC discards the transaction at once.
-pub(crate) async fn abort(
-    connection: &mut Connection,
-    spec: Option<&'static CommandSpec>,
-    error: Error,
-) -> io::Result<()> {
+pub(crate) fn abort(connection: &mut Connection, spec: Option<&'static CommandSpec>, error: Error) {
     if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
         discard(connection);
     }
@@ -408,11 +412,11 @@ pub(crate) async fn abort(
         queue.is_aborted = true;
         queue.commands = Vec::new();
     }
-    connection.reject(spec, error).await
+    connection.buffer_rejection(spec, error);
 }
 
 /// `EXEC`: closes the open transaction and executes it.
-async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Result<()> {
+pub(crate) async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Result<()> {
     let is_from_sentinel = connection.transaction.is_from_redis_sentinel();
     let TransactionState { watched, queue, .. } = discard(connection);
     let Queue { commands, is_aborted, .. } = queue.unwrap_or_default();
@@ -424,8 +428,7 @@ async fn exec(connection: &mut Connection, spec: &'static CommandSpec) -> io::Re
 
     // The user's permissions or tenant may have changed since the commands were queued and the keys were watched.
     let tenant = connection.session.tenant();
-    let identity = connection.session.identity().as_ref().cloned();
-    let authorized = identity.iter().try_for_each(|identity| {
+    let authorized = connection.session.identity().iter().try_for_each(|identity| {
         commands.iter().try_for_each(|queued| authorize(identity, queued.command.spec, &queued.command.args))
     });
     if let Err(error) = authorized {

@@ -44,6 +44,22 @@ async fn waiting_ends_with_its_time_its_client_an_operators_word_or_its_partitio
 }
 
 #[tokio::test]
+async fn a_blocked_group_reader_fails_when_its_stream_expires_and_a_plain_reader_keeps_waiting() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    for line in ["XGROUP CREATE k group $ MKSTREAM", "PEXPIRE k 5"] {
+        client.call(line).await;
+    }
+    let mut plain = waiting(&rig, "XREAD BLOCK 0 STREAMS k $").await;
+    let mut member = waiting(&rig, "XREADGROUP GROUP group member BLOCK 0 STREAMS k >").await;
+    rig.clock.advance_ms(9);
+    assert_eq!(rig.serving.engine.memory.expire(9).removed, 1);
+    assert!(text_of(&member.reply().await).starts_with("NOGROUP"));
+    client.call("XADD k 1 field value").await;
+    assert_eq!(items(plain.reply().await).len(), 1);
+}
+
+#[tokio::test]
 async fn databases_keep_apart() {
     let rig = Rig::new().await;
     let (mut first, mut ninth) = (waiting(&rig, "BLPOP k 0").await, rig.client());
@@ -55,4 +71,30 @@ async fn databases_keep_apart() {
     assert_eq!(items(first.reply().await), [bulk("k"), bulk("a")]);
     ninth.call("FLUSHDB").await;
     assert_eq!([first.call("DBSIZE").await, ninth.call("DBSIZE").await], [1, 0].map(Reply::Integer));
+}
+
+#[tokio::test]
+async fn a_pipeline_of_pops_takes_what_is_there_and_then_blocks() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    client.raw(b"RPUSH k a b\r\nBLPOP k 0\r\nBRPOP k 0\r\nBLPOP k 0\r\nLLEN k\r\n").await;
+    assert_eq!(client.reply().await, Reply::Integer(2));
+    for element in ["a", "b"] {
+        assert_eq!(items(client.reply().await), [bulk("k"), bulk(element)]);
+    }
+    rig.client().call("RPUSH k c d").await;
+    assert_eq!(items(client.reply().await), [bulk("k"), bulk("c")]);
+    assert_eq!(client.reply().await, Reply::Integer(1));
+    assert!(text_of(&client.call("BZPOPMIN k 0").await).starts_with("WRONGTYPE"));
+    assert!(text_of(&client.call("INFO commandstats").await).contains("cmdstat_blpop:calls=2,"));
+}
+
+#[tokio::test]
+async fn a_rename_of_a_large_list_serves_the_clients_that_wait_for_its_new_name() {
+    let rig = Rig::new().await;
+    let mut waiter = waiting(&rig, "BLPOP {k}new 0").await;
+    let mut client = rig.client();
+    client.call(&format!("RPUSH {{k}}old{}", " x".repeat(1000))).await;
+    client.call("RENAME {k}old {k}new").await;
+    assert_eq!(items(waiter.reply().await), [bulk("{k}new"), bulk("x")]);
 }

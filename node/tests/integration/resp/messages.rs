@@ -66,6 +66,25 @@ async fn what_happens_to_a_key_is_told_by_its_name() {
 }
 
 #[tokio::test]
+async fn the_destination_of_a_rename_or_a_move_is_notified_as_new() {
+    let rig = Rig::new().await;
+    let (mut listener, mut client) = (rig.client(), rig.client());
+    for line in ["MSET {k}a 1 {k}b 2", "CONFIG SET notify-keyspace-events En"] {
+        client.call(line).await;
+    }
+    agent::apply(&rig.serving, &rig.serving.meta.published());
+    for channel in ["__keyevent@0__:new", "__keyevent@1__:new"] {
+        listener.call(&format!("SUBSCRIBE {channel}")).await;
+    }
+    for (line, database, key) in
+        [("RENAME {k}a {k}b", 0, "b"), ("RENAME {k}b {k}c", 0, "c"), ("MOVE {k}c 1", 1, "c")]
+    {
+        client.call(line).await;
+        assert_eq!(heard(&mut listener).await, format!("message __keyevent@{database}__:new {{k}}{key}"));
+    }
+}
+
+#[tokio::test]
 async fn an_expired_field_is_notified_as_expired_by_the_command_that_finds_it() {
     let rig = Rig::new().await;
     let (mut listener, mut client) = (rig.client(), rig.client());

@@ -25,8 +25,7 @@ pub(super) fn stats(request: &Request<'_>, others: &OtherNodes, fields: &mut Fie
         .into_iter()
         .zip(crate::pubsub::channels::SubscriptionKind::ALL)
     {
-        fields
-            .put(name, request.server.context.channels.active_names(request.session.tenant(), source).len());
+        fields.put(name, request.server.context.channels.active_count(request.session.tenant(), source));
     }
 }
 

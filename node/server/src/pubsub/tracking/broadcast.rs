@@ -122,8 +122,10 @@ impl Tracking {
                 client.invalidate(id, None);
             }
             for prefix in prefixes {
-                let matching: Vec<Bytes> =
+                let mut matching: Vec<Bytes> =
                     keys.iter().filter(|key| has_prefix(key, prefix)).cloned().collect();
+                // A message names keys without their database, so both keys of a MOVE look the same.
+                matching.dedup_by(|one, other| Database::split(one).1 == Database::split(other).1);
                 if !matching.is_empty() {
                     client.invalidate(id, Some(matching));
                 }
