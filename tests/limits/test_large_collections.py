@@ -156,11 +156,13 @@ def test_a_collection_survives_a_sync_a_failover_a_drain_a_restart_and_a_restore
 
 # The limit for lists and streams is four times as high.
 @pytest.mark.parametrize("kind", ["set", "hash", "zset"])
-def test_a_command_that_would_copy_the_whole_collection_is_rejected(node, kind):
+def test_the_whole_collection_can_be_renamed_but_not_copied(node, kind):
     collection = Collection(node.client, kind)
-    for command in [("RENAME", KEY, NEIGHBOUR), ("COPY", KEY, NEIGHBOUR), ("MOVE", KEY, 1), ("DUMP", KEY)]:
+    for command in [("COPY", KEY, NEIGHBOUR), ("DUMP", KEY)]:
         with pytest.raises(redis.ResponseError, match="this command may process at most"):
             node.client.execute_command(*command)
+    assert node.client.rename(KEY, NEIGHBOUR) and node.client.move(NEIGHBOUR, 1)
+    assert node.connect(db=1).move(NEIGHBOUR, 0) and node.client.rename(NEIGHBOUR, KEY)
     collection.verify(node.client)
 
 

@@ -22,7 +22,9 @@ const LISTS: u64 = 8;
 /// The client that uses the default tenant.
 const ASYNC_CLIENT: u64 = 1019;
 
-const APPEND: &str = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('APPEND', KEYS[2], ARGV[1])";
+/// The list is renamed and renamed back, so that a full sync or a compaction that has passed only one of the names meets a rename.
+const APPEND: &str = "redis.call('RPUSH', KEYS[1], ARGV[1]) redis.call('RENAME', KEYS[1], KEYS[3]) \
+    redis.call('RENAME', KEYS[3], KEYS[1]) return redis.call('APPEND', KEYS[2], ARGV[1])";
 
 /// How long a node may take to reply to a READONLY read.
 const TIMEOUT: Duration = Duration::from_millis(600);
@@ -97,7 +99,8 @@ impl Client {
         let element = format!("{number} ");
         let started = now();
         let response = if number.is_multiple_of(4) {
-            self.session.request(key, &["EVAL", APPEND, "2", &list, &string, &element]).await
+            let spare = format!("{key}c");
+            self.session.request(key, &["EVAL", APPEND, "3", &list, &string, &spare, &element]).await
         } else {
             let commands: [&[&str]; 4] =
                 [&["MULTI"], &["RPUSH", &list, &element], &["APPEND", &string, &element], &["EXEC"]];
