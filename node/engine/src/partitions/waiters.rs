@@ -108,7 +108,7 @@ impl Waiters {
         }
     }
 
-    /// Drops the group readers whose stream no longer exists. Their clients retry, and get the error.
+    /// Drops the group readers whose stream is missing. Their clients retry, and get a NOGROUP error.
     pub(crate) fn clear_orphaned_readers(&mut self, tenant: TenantId, exists: impl Fn(&[u8]) -> bool) {
         let queue = WaitQueue::GroupReaders;
         let first = IndexEntry { tenant, queue, key: Bytes::new(), waiter_id: 0 };

@@ -405,7 +405,7 @@ impl<'p> Pipeline<'p> {
                         let is_local = is_local(spec, partition);
                         let hash = batch.hash_of(spec, args);
                         let command = PlannedCommand { args, spec, slot, partition, is_local, hash };
-                        // A command that goes on to block would be charged to the rate limit twice.
+                        // If the pop found no data here, the blocking path would charge the rate limit again.
                         if limited.is_some() || !self.try_pop(&mut batch, &command) {
                             break BatchEnd::Other(Plan::Unbatched(spec, Some(slot)));
                         }

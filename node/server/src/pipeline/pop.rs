@@ -12,7 +12,7 @@ impl Pipeline<'_> {
     /// found no data or cannot be executed right now.
     #[inline(never)]
     pub(super) fn try_pop(&mut self, batch: &mut Batch<'_>, command: &PlannedCommand<'_>) -> bool {
-        // A read that goes on to block would count its misses twice.
+        // If XREAD found no data here, the blocking path would count its keyspace misses again.
         let may_try = command.spec.may_write()
             && command.is_local
             && self.forwarded.is_empty()
