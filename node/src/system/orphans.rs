@@ -6,7 +6,7 @@ use super::{DataDirError, SystemClock, open_disk};
 use crate::identity::{self, Identity};
 use predis_io::{Disk, Pending};
 use predis_log::{DEFAULT_DIRECTORY, LOCATION_FILE};
-use predis_persistence::saving;
+use predis_persistence::{append_log::PROFILES_FILE, saving};
 use predis_raft::{SNAPSHOT_FILE, last_known_state};
 use predis_types::Clock;
 use std::{
@@ -85,7 +85,7 @@ impl Orphaned {
         let folder = format!("{}{}", saving::SET_ASIDE_PREFIX, SystemClock.wall_ms() / 1000);
         // The append-only log may be on another file system, so its files move to a folder inside the log directory.
         if let Some(log_dir) = self.log_dir.as_ref().filter(|log_dir| log_dir.exists()) {
-            move_into(log_dir, &folder, predis_log::is_log_file)?;
+            move_into(log_dir, &folder, |name| predis_log::is_log_file(name) || name == PROFILES_FILE)?;
         }
         // The operator's own files, such as certificates, stay where they are.
         move_into(&self.data_dir, &folder, |name| {

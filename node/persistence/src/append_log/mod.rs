@@ -28,6 +28,7 @@ mod syncing;
 mod writer;
 
 pub use acknowledge::receive_durably;
+pub use profiles::FILE as PROFILES_FILE;
 pub use registration::location;
 pub(crate) use settings::sync_all;
 pub use settings::{ensure_supported, is_enabled, settings, start_compaction, status};

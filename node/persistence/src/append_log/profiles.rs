@@ -9,7 +9,8 @@ use bytes::Bytes;
 use predis_io::Directory;
 use std::io;
 
-const FILE: &str = "access-profiles";
+/// The name of the file in the log's directory.
+pub const FILE: &str = "access-profiles";
 const MAGIC: &[u8] = b"predis-profiles-1\n";
 
 /// Writes the file, unless the log needs the space.
