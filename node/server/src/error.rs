@@ -191,6 +191,11 @@ pub(crate) fn moved(node: NodeId, slot: Slot, topology: &Topology) -> Error {
     info.map_or(Error::NotServed, |info| Error::Moved(slot, info.resp.clone()))
 }
 
+/// Returns the error for which a transaction was discarded, or any other error as it is.
+pub(crate) fn cause(message: &str) -> &str {
+    message.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(message)
+}
+
 /// The beginning of what a client sent, as text to quote back to it.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     const QUOTED_BYTES: usize = 128;

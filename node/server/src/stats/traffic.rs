@@ -4,7 +4,9 @@
 //! always counted, because the gate needs to know which of them an application causes anyway. Successful commands are counted only
 //! during a rollout.
 
-use crate::{Server, access::auth, connection::Connection, pipeline::routing::Location, stats::error_code};
+use crate::{
+    Server, access::auth, connection::Connection, error, pipeline::routing::Location, stats::error_code,
+};
 use predis_engine::OwnedCommand;
 use predis_rollout::{PartitionTraffic, Rollout, SLOW_BUCKETS, Traffic, slow_bucket};
 use predis_types::{PartitionCount, PartitionId, Secret, key_slot};
@@ -144,8 +146,7 @@ impl Connection {
     /// Counts an error reply for the partitions in [`Connection::route`]. A rejected command is also counted as a call.
     #[cold]
     pub(crate) fn count_error(&self, message: &str, is_rejection: bool) {
-        // A transaction that the node rejected counts by the reason for that.
-        let message = message.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(message);
+        let message = error::cause(message);
         if is_harmless(message) || self.session.is_from_proxy.load(Relaxed) {
             return;
         }
