@@ -186,12 +186,15 @@ def test_an_unknown_name_is_shown_as_text(up, browser):
 
 
 def test_the_released_routes_keep_their_fields(up, traffic):
-    wait_until(lambda: up.api.json("/api/cluster")["hot_keys"], "a key is hot")
-    view = up.api.json("/api/cluster")
+    def view_with_hottest_key():
+        # Hot keys are sampled, so the runner-up sometimes leads.
+        view = up.api.json("/api/cluster")
+        return view["hot_keys"] and MARKUP in view["hot_keys"][0]["key"] and view
+
+    view = wait_until(view_with_hottest_key, "the hottest key comes first")
     assert set(RELEASED_FIELDS) <= set(view)
     assert len(view["nodes"]) == 3 and all(node["keys"] for node in view["nodes"])
     assert view["audit"]
-    assert MARKUP in view["hot_keys"][0]["key"]
     assert len(view["charts"]) == 12 and view["charts"][1]["lines"][0]["path"]
 
 
