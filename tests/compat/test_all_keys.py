@@ -42,6 +42,8 @@ def test_a_lone_cluster_node_does_not_connect_to_itself(lab):
     node.client.execute_command("FT.CREATE", "index", "SCHEMA", "name", "TAG")
     assert all(node.client.hset(key, "name", key) for key in ("foo", "bar"))
     node.client.execute_command("FT.DROPINDEX", "index", "DD")
+    assert node.client.execute_command("PARTITION", "LEN", 3) == 0
+    assert not node.client.xread({"foo": "$", "bar": "$"}, block=10)
     assert (node.client.dbsize(), proxy_connections(node)) == (0, [])
 
 
@@ -55,4 +57,6 @@ def test_the_proxy_endpoint_covers_every_node(lab):
     assert cluster[0].client.dbsize() == 0
     assert [bool(proxy_connections(node)) for node in cluster] == [False, True, True]
     check_commands_on_all_keys(cluster[0].client)
+    cluster[0].client.mset(dict.fromkeys(KEYS, "value"))
+    assert sum(cluster[0].client.execute_command("PARTITION", "LEN", partition) for partition in range(256)) == len(KEYS)
     assert proxy_connections(cluster[0]) == []

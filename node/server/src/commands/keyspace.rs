@@ -53,6 +53,19 @@ impl<'a> AllKeys<'a> {
         partition: PartitionId,
         command: &KeyspaceCommand,
     ) -> Result<Option<KeyspaceReply>, Error> {
+        match self.execute_or_reject(partition, command).await? {
+            Ok(reply) => Ok(Some(reply)),
+            Err(Rejection::Moved(_)) => Ok(None),
+            Err(rejection) => Err(self.request.server.partition_error(rejection, partition)),
+        }
+    }
+
+    /// Like [`AllKeys::execute`], but returns each rejection of this node's engine that forwarding cannot hide.
+    pub(super) async fn execute_or_reject(
+        &self,
+        partition: PartitionId,
+        command: &KeyspaceCommand,
+    ) -> Result<Result<KeyspaceReply, Rejection>, Error> {
         let Request { server, session, spec, args } = self.request;
         if !self.is_proxy || self.is_local(partition) {
             let executor = &server.context.engine.executor;
@@ -63,17 +76,23 @@ impl<'a> AllKeys<'a> {
                 session.record_writes(spec.may_write().then_some(partition).into_iter());
             }
             match result {
-                Ok(reply) => return Ok(Some(reply)),
                 Err(rejection)
                     if self.is_proxy && proxy::may_forward(server, session, spec, args, rejection) => {}
-                Err(Rejection::Moved(_)) => return Ok(None),
-                Err(rejection) => return Err(server.partition_error(rejection, partition)),
+                result => return Ok(result),
             }
         }
         if !self.has_forwarded.swap(true, Relaxed) {
             server.stats.count_forwarded(session.id, 1);
         }
-        proxy::forward_to_partition(self.request, partition, command).boxed().await.map(Some)
+        proxy::forward_to_partition(self.request, partition, command).boxed().await.map(Ok)
+    }
+
+    /// Waits until a flush of one partition, or of all, is saved, if this node has executed a part of it.
+    pub(super) async fn persist_flush(&self, partition: Option<PartitionId>) {
+        let Request { server, session, .. } = self.request;
+        if self.has_executed.load(Relaxed) {
+            server.context.engine.partitions.flushes.persist(session.tenant(), partition).await;
+        }
     }
 
     /// Executes a command on every partition, and returns the replies in no particular order.
@@ -118,15 +137,15 @@ impl<'a> AllKeys<'a> {
     /// Executes `FLUSHALL [ASYNC|SYNC]` or `FLUSHDB [ASYNC|SYNC]`. The two modes behave alike: the keys are gone before the
     /// reply is sent, and no partition stays locked while their memory is freed.
     async fn flush(&self) -> Result<Reply, Error> {
-        let Request { server, session, spec, args } = self.request;
+        let Request { spec, args, .. } = self.request;
         if !are_flush_options(&args[1..]) {
             return Err(Error::Syntax);
         }
         let is_all = spec.id == CommandId::Flushall;
         self.execute_on_each(if is_all { &KeyspaceCommand::Flush } else { &KeyspaceCommand::FlushDatabase })
             .await?;
-        if is_all && self.has_executed.load(Relaxed) {
-            server.context.engine.partitions.flushes.persist(session.tenant(), None).await;
+        if is_all {
+            self.persist_flush(None).await;
         }
         search::drop_indexes_after_flush(self.request).await?;
         Ok(Reply::ok())

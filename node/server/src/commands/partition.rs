@@ -1,8 +1,9 @@
 //! The PARTITION subcommands that execute DBSIZE, FLUSHALL, FLUSHDB, KEYS, RANDOMKEY or SCAN on one partition.
 //!
-//! If another node serves the partition, the reply is a MOVED error that names the partition's first slot.
+//! If another node serves the partition, the proxy endpoint forwards the command, and the cluster port replies with a MOVED error
+//! that names the partition's first slot.
 
-use super::{Request, scan};
+use super::{Request, keyspace::AllKeys, scan};
 use crate::{error::Error, pipeline::routing::parse_partition_id};
 use bytes::Bytes;
 use predis_engine::KeyspaceCommand;
@@ -27,16 +28,13 @@ pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
         },
         _ => return Err(Error::Unsupported(request.spec.name)),
     };
-    let executor = &request.server.context.engine.executor;
-    let caller = request.session.caller();
-    let result = executor.execute_on_keyspace(caller, partition, command).await;
-    if result.is_ok() && request.spec.id == CommandId::PartitionFlush {
-        let flushes = &request.server.context.engine.partitions.flushes;
-        flushes.persist(caller.tenant, (!caller.is_colocated).then_some(partition)).await;
+    let all = AllKeys::new(request);
+    let reply = all.execute_or_reject(partition, &command).await?;
+    let reply = reply.map_err(|rejection| request.server.partition_error(rejection, partition))?;
+    if request.spec.id == CommandId::PartitionFlush {
+        all.persist_flush((!request.session.caller().is_colocated).then_some(partition)).await;
     }
-    Ok(result
-        .map_err(|rejection| request.server.partition_error(rejection, partition))?
-        .into_reply(|position| position))
+    Ok(reply.into_reply(|position| position))
 }
 
 /// Parses the cursor of PARTITION SCAN, which is a position in the partition's hash order.

@@ -283,7 +283,7 @@ impl Blocked {
     ) -> Result<ControlFlow<Reply, (Arc<proxy::Upstream>, Vec<OwnedCommand>)>, Error> {
         self.authorize_again(session)?;
         let upstream = server.proxy.upstream(session)?;
-        let probes = waiting::probes_of(&upstream, &mut self.command).await?;
+        let probes = waiting::probes_of(server, &upstream, self.caller, &mut self.command).await?;
         Ok(match interactive::try_blocking(server, session, &self.command, has_waited).await? {
             Reply::Null => ControlFlow::Continue((upstream, probes)),
             reply => ControlFlow::Break(reply),

@@ -32,7 +32,9 @@ pub(crate) enum Plan {
     FanOut(&'static CommandSpec),
     /// A command or a script whose keys are in several slots, and which the proxy executes under locks.
     AcrossSlots(&'static CommandSpec),
-    /// MULTI, EXEC, WATCH or a related command.
+    /// MULTI, which needs no owned arguments and never waits.
+    Multi(&'static CommandSpec),
+    /// EXEC, WATCH or a related command.
     Transaction(&'static CommandSpec),
     /// A request that is not executed.
     Rejected {
@@ -52,7 +54,7 @@ impl Plan {
     pub(crate) fn keeps_caching_override(&self) -> bool {
         match self {
             Plan::Node(spec) | Plan::Rejected { spec: Some(spec), .. } => spec.name.starts_with("client"),
-            Plan::Transaction(spec) => spec.id == CommandId::Multi,
+            Plan::Multi(_) => true,
             _ => false,
         }
     }
@@ -120,12 +122,15 @@ pub(crate) fn plan<A: AsRef<[u8]>>(listener: ListenerKind, identity: Option<&Ide
         Ok(None) if spec.id == CommandId::Swapdb && is_colocated => Plan::Unbatched(spec, None),
         // Messages reach every node, so sharded channels of different slots may be combined.
         Err(Error::CrossSlot(_)) if spec.flags.contains(Flag::Pubsub) => Plan::Node(spec),
+        Ok(_) if spec.id == CommandId::Multi => Plan::Multi(spec),
         Ok(_) if is_transaction_control(spec.id) => Plan::Transaction(spec),
         // Whether the tenant may watch keys of several slots is decided when WATCH is executed.
         Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && spec.id == CommandId::Watch => {
             Plan::Transaction(spec)
         }
-        Ok(None) | Err(Error::CrossSlot(_)) if listener == ListenerKind::Proxy && fans_out(spec, args) => {
+        Ok(None) | Err(Error::CrossSlot(_))
+            if listener == ListenerKind::Proxy && spec.is_splittable(args) =>
+        {
             Plan::FanOut(spec)
         }
         Ok(_) => Plan::Node(spec),
@@ -183,6 +188,7 @@ pub(crate) fn apply_quota(plan: Plan, session: &Session, now_us: u64) -> Plan {
     | Plan::Node(spec)
     | Plan::FanOut(spec)
     | Plan::AcrossSlots(spec)
+    | Plan::Multi(spec)
     | Plan::Transaction(spec)) = &plan
     else {
         return plan;
@@ -213,26 +219,9 @@ pub(crate) fn over_quota(
     (!is_exempt).then_some(Error::OverQuota(exceeded))
 }
 
-/// Returns true if the proxy may split a command across partitions. These are the multi-key commands that Redis Cluster clients
-/// also split. It also forwards the commands on all keys of one partition.
-fn fans_out<A: AsRef<[u8]>>(spec: &CommandSpec, args: &[A]) -> bool {
-    use CommandId::*;
-    let id = spec.id;
-    spec.is_splittable(args)
-        || matches!(
-            id,
-            PartitionFlush
-                | PartitionFlushdb
-                | PartitionKeys
-                | PartitionLen
-                | PartitionRandomkey
-                | PartitionScan
-        )
-}
-
 fn is_transaction_control(id: CommandId) -> bool {
     use CommandId::*;
-    matches!(id, Multi | Exec | Discard | Watch | Unwatch)
+    matches!(id, Exec | Discard | Watch | Unwatch)
         || matches!(id, PartitionExec | PartitionWatch | PartitionLock | PartitionCommit | PartitionUnlock)
         || matches!(id, PartitionAcquire | PartitionCall | PartitionAwait)
 }
@@ -306,7 +295,7 @@ mod tests {
         let writer = identity(Role::ReadWrite, Spread);
         let gathered =
             |line| matches!(plan(ListenerKind::Proxy, Some(&writer), &words(line)), Plan::FanOut(_));
-        for line in ["mget a b", "mset a 1 b 2", "del a b", "partition len 1"] {
+        for line in ["mget a b", "mset a 1 b 2", "del a b"] {
             assert!(gathered(line), "{line}");
         }
         assert!(gathered("msetex 2 a 1 b 2 ex 9") && !gathered("msetex 2 a 1 b 2 nx"));

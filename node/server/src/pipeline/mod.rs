@@ -43,7 +43,7 @@ use predis_engine::{
     Batch, FIRST_SCRIPT_KEY, KeptLock, KeyCommand, PREFETCH_GROUP, Rejection, Release, ReplyBarrier,
     ReplyBuffer, Suppressed, publishes,
 };
-use predis_resp::{CommandId, CommandSpec, Flag, lookup};
+use predis_resp::{CommandSpec, Flag, lookup};
 use predis_router::Topology;
 use predis_shard::{Request, Shard};
 use predis_types::{PartitionId, Slot};
@@ -278,7 +278,7 @@ impl<'p> Pipeline<'p> {
                 }
                 BatchEnd::Other(plan) => {
                     match dispatch::apply_quota(plan, &self.connection.session, now_us) {
-                        Plan::Transaction(spec) if spec.id == CommandId::Multi => {
+                        Plan::Multi(spec) => {
                             transaction::begin(self.connection, spec, self.requests.get(self.next))
                         }
                         plan => {

@@ -115,10 +115,9 @@ pub(crate) async fn execute_plan(
                     .await?
             }
         },
+        Plan::Multi(_) | Plan::Keys(..) => unreachable!("the pipeline executes these itself"),
         Plan::Transaction(spec) => Box::pin(transaction::execute_control(connection, spec, args)).await?,
-        Plan::FanOut(spec) | Plan::Keys(spec, _) => {
-            Box::pin(proxy::fan_out(connection, OwnedCommand { spec, args })).await?
-        }
+        Plan::FanOut(spec) => Box::pin(proxy::fan_out(connection, OwnedCommand { spec, args })).await?,
         Plan::Rejected { spec, error } => {
             if let Some(spec) = spec.filter(|spec| spec.check_arity(args.len()).is_ok()) {
                 connection.route = connection.route_of(None, &[OwnedCommand { spec, args }]);

@@ -37,19 +37,10 @@ async fn execute(connection: &mut Connection, command: &OwnedCommand) -> Result<
     let trace = connection.trace;
     let mut measured = MeasuredCommands::new(connection, slice::from_ref(command));
     let reads_nearby = connection.reads_from_replicas() && is_replica_read(spec);
-    let is_split = spec.is_splittable(args);
-    if !is_split {
-        connection.record_forwarded_writes(slice::from_ref(command));
-    }
     let Connection { server, session, .. } = &*connection;
     let upstream = server.proxy.upstream(session)?;
-    let calls = async {
-        if !is_split {
-            return SplitCall { reply: upstream.call(args).await, local: Vec::new(), has_forwarded: true };
-        }
-        let reader = reads_nearby.then_some(LocalReader { context: &server.context, upstream: &upstream });
-        call_in_pieces(server, session, command, reader.as_ref()).await
-    };
+    let reader = reads_nearby.then_some(LocalReader { context: &server.context, upstream: &upstream });
+    let calls = call_in_pieces(server, session, command, reader.as_ref());
     let SplitCall { reply, local, has_forwarded } = measured.send(pin!(with_trace(trace, pin!(calls)))).await;
     if has_forwarded {
         server.stats.count_forwarded(session.id, 1);

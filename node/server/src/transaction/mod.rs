@@ -266,7 +266,7 @@ pub(crate) enum Enqueued {
 
 /// Handles a request while a transaction is open, which usually means queueing it. It never flushes.
 pub(crate) fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::Result<Enqueued> {
-    use CommandId::{Discard, Exec, Multi, Quit, Reset, Watch};
+    use CommandId::{Discard, Exec, Quit, Reset, Watch};
     let identity = connection.session.identity();
     match plan(connection.session.listener, identity.as_deref(), args) {
         Plan::Http => return Err(connection.abort_http()),
@@ -275,7 +275,7 @@ pub(crate) fn enqueue(connection: &mut Connection, args: &[&[u8]]) -> io::Result
             return Ok(Enqueued::Outside);
         }
         // As in Redis, these two errors do not abort the transaction.
-        Plan::Transaction(spec) if spec.id == Multi => {
+        Plan::Multi(spec) => {
             connection.buffer_rejection(Some(spec), Error::Message("MULTI calls can not be nested"))
         }
         Plan::Transaction(spec) if spec.id == Watch => {
@@ -324,7 +324,7 @@ fn check_queueable(connection: &Connection, plan: &Plan, args: &[&[u8]]) -> Resu
         Plan::Node(spec) if is_queueable_on_node(spec, args.len()) => Ok(Keys::None),
         Plan::Node(spec) if !spec.has_keys() && runs_in_partition(connection, spec) => Ok(Keys::None),
         Plan::Unbatched(_, None) => Ok(Keys::None),
-        Plan::FanOut(spec) if spec.has_keys() => ensure_may_coordinate(connection).map(|()| Keys::Splittable),
+        Plan::FanOut(_) => ensure_may_coordinate(connection).map(|()| Keys::Splittable),
         Plan::Node(spec)
             if KeyspaceCommand::is_on_all_keys(spec.id)
                 && connection.session.listener == ListenerKind::Proxy

@@ -27,7 +27,7 @@ use predis_client::ExclusiveConnection;
 use predis_engine::{Caller, OwnedCommand};
 use predis_resp::{CommandId, Group, Reply};
 use predis_types::{NodeId, PartitionId, key_slot};
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, future::ready, io, time::Duration};
 
 /// How often a command is tried although no key has new data. That finds a consumer group that was changed, and an element whose
 /// notification went to a client that has left.
@@ -39,20 +39,18 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 /// Returns the commands, each on one key, whose finding data means that `original` may find some too. For XREAD, it first
 /// replaces the ids that mean "from now on" in `original`. Call it before the command is tried, so that no entry is missed.
 pub(crate) async fn probes_of(
+    server: &Server,
     upstream: &Upstream,
+    caller: Caller,
     original: &mut OwnedCommand,
 ) -> Result<Vec<OwnedCommand>, Error> {
     let mut keys: Vec<Bytes> = original.owned_keys().collect();
     let name = match (original.spec.id, original.spec.group) {
-        (CommandId::Xread, _) => {
-            upstream.pin_stream_ids(&mut original.args).await?;
-            return Ok(reads_of_each_stream(original).into_iter().map(limit_to_one_entry).collect());
-        }
+        (CommandId::Xread, _) => return pin_stream_ids(server, upstream, caller, original).await,
         (CommandId::Xreadgroup, _) => {
             let ids = vec![Bytes::from("$"); keys.len()];
             let mut read = OwnedCommand::new("XREAD", [vec!["STREAMS".into()], keys, ids].concat());
-            upstream.pin_stream_ids(&mut read.args).await?;
-            return Ok(reads_of_each_stream(&read).into_iter().map(limit_to_one_entry).collect());
+            return pin_stream_ids(server, upstream, caller, &mut read).await;
         }
         (CommandId::Blmove | CommandId::Brpoplpush, _) => {
             keys.truncate(1);
@@ -62,6 +60,36 @@ pub(crate) async fn probes_of(
         _ => "BZPOPMIN",
     };
     Ok(keys.into_iter().map(|key| OwnedCommand::new(name, [key, "0".into()])).collect())
+}
+
+/// Replaces the ids of an XREAD that mean "from now on" with the streams' last ids. Returns the probe of each stream.
+async fn pin_stream_ids(
+    server: &Server,
+    upstream: &Upstream,
+    caller: Caller,
+    read: &mut OwnedCommand,
+) -> Result<Vec<OwnedCommand>, Error> {
+    let context = &server.context;
+    let caller = Caller { tracked_reader: None, ..caller };
+    let mut probes: Vec<OwnedCommand> =
+        reads_of_each_stream(read).into_iter().map(limit_to_one_entry).collect();
+    let first_id = read.args.len() - probes.len();
+    for (probe, id) in probes.iter_mut().zip(&mut read.args[first_id..]) {
+        if !matches!(&id[..], b"$" | b"+") {
+            continue;
+        }
+        let slot = key_slot(probe.keys().next().unwrap_or_default());
+        let partition = context.engine.partitions.count().partition_of(slot);
+        let is_local = context.topology.load().primary(partition) == Some(context.node());
+        // The engine resolves the id when the probe blocks, which is cancelled at once.
+        if !is_local
+            || context.engine.executor.block(caller, partition, probe, ready(())).boxed().await.is_err()
+        {
+            upstream.pin_stream_ids(&mut probe.args).await?;
+        }
+        id.clone_from(&probe.args[probe.args.len() - 1]);
+    }
+    Ok(probes)
 }
 
 fn limit_to_one_entry(read: OwnedCommand) -> OwnedCommand {
