@@ -3,16 +3,23 @@
 //! These names are lowercase, so lowercasing the pattern is enough to ignore case.
 
 /// A pattern in lowercase.
-pub(crate) struct Pattern(Vec<u8>);
+pub(crate) struct Pattern {
+    text: Vec<u8>,
+    /// Whether it has no special characters, so that it matches only itself.
+    is_literal: bool,
+}
 
 impl Pattern {
     pub(crate) fn new(pattern: &[u8]) -> Pattern {
-        Pattern(pattern.to_ascii_lowercase())
+        let is_literal = !pattern.iter().any(|byte| b"*?[\\".contains(byte));
+        Pattern { text: pattern.to_ascii_lowercase(), is_literal }
     }
 
     /// Returns true if the pattern matches all of `name`, which must be lowercase.
+    #[inline]
     pub(crate) fn matches(&self, name: &str) -> bool {
-        predis_resp::glob_matches(&self.0, name.as_bytes())
+        let name = name.as_bytes();
+        if self.is_literal { self.text == name } else { predis_resp::glob_matches(&self.text, name) }
     }
 }
 

@@ -7,8 +7,11 @@
 use super::Request;
 use crate::cluster::cluster_bus::{Scope, bus_message};
 use crate::{
-    Server, clients::session::ListenerKind, cluster::bus_handler::sum_counts, error::Error,
-    pubsub::channels::SubscriptionKind,
+    Server,
+    clients::session::ListenerKind,
+    cluster::bus_handler::sum_counts,
+    error::Error,
+    pubsub::channels::{Channels, SubscriptionKind},
 };
 use bytes::Bytes;
 use predis_proto::replica::{Note, NoteAnswer, Topic};
@@ -19,28 +22,25 @@ use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 /// Executes PUBLISH, SPUBLISH or a PUBSUB subcommand.
 pub(super) async fn run(&Request { server, session, spec, args }: &Request<'_>) -> Result<Reply, Error> {
     let message = to_message(session.tenant(), spec, args)?;
-    let bus = &server.context.channels.bus;
+    let channels = &server.context.channels;
+    let bus = &channels.bus;
+    let is_smart_client = session.is_from_smart_client.load(Relaxed);
     if message.topic() == Topic::Publish {
         bus.wait_while_congested().await;
+        let reply = server.handle_bus_message(&message).await;
+        bus.broadcast(&message);
+        let counts_all_nodes = session.listener == ListenerKind::Proxy || is_smart_client;
+        let elsewhere = if counts_all_nodes { channels.remote.receiver_count(&message) } else { 0 };
+        return Ok(Reply::Integer(sum_counts(&[reply], 0) + elsewhere as i64));
     }
-    let mut replies = vec![server.handle_bus_message(&message).await];
-    let is_smart_client = session.is_from_smart_client.load(Relaxed);
-    let announced = &server.context.channels.remote;
-    match (session.listener, message.topic()) {
-        (listener, Topic::Publish) => {
-            bus.broadcast(&message);
-            let counts_all_nodes = listener == ListenerKind::Proxy || is_smart_client;
-            let elsewhere = if counts_all_nodes { announced.receiver_count(&message) } else { 0 };
-            return Ok(Reply::Integer(sum_counts(&replies, 0) + elsewhere as i64));
-        }
-        (ListenerKind::Proxy, _) => {
-            replies.extend(bus.query(&message, Scope::Region).await);
-            replies.extend(announced.inspect(&message, |node| bus.is_beyond(Scope::Region, node)));
-        }
-        _ if is_smart_client => replies.extend(announced.inspect(&message, |_| true)),
-        _ => {}
+    let mut others = Vec::new();
+    if session.listener == ListenerKind::Proxy {
+        others.extend(bus.query(&message, Scope::Region).await);
+        others.extend(channels.remote.inspect(&message, |node| bus.is_beyond(Scope::Region, node)));
+    } else if is_smart_client {
+        others.extend(channels.remote.inspect(&message, |_| true));
     }
-    Ok(merge_replies(&message, &replies))
+    Ok(inspect_with(channels, &message, others))
 }
 
 /// Executes PARTITION RESUBSCRIBE.
@@ -58,9 +58,18 @@ pub(crate) fn inspect_without_waiting(
 ) -> Result<Reply, Error> {
     let channels = &server.context.channels;
     let message = to_message(tenant, spec, args)?;
-    let mut replies = channels.remote.inspect(&message, |_| true);
-    replies.push(channels.inspect(&message));
-    Ok(merge_replies(&message, &replies))
+    Ok(inspect_with(channels, &message, channels.remote.inspect(&message, |_| true)))
+}
+
+/// Executes a PUBSUB subcommand on this node, and merges the result with the replies of other nodes.
+fn inspect_with(channels: &Channels, message: &Note, mut replies: Vec<NoteAnswer>) -> Reply {
+    // Patterns are listed only to count once those that several nodes have.
+    if message.topic() == Topic::Patterns && replies.iter().all(|reply| reply.texts.is_empty()) {
+        let count = channels.active_count(TenantId(message.tenant), SubscriptionKind::Pattern);
+        return Reply::Integer(count as i64);
+    }
+    replies.push(channels.inspect(message));
+    merge_replies(message, &replies)
 }
 
 /// Converts a command of this module to the cluster bus message that executes it on one node.
