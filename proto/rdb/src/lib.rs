@@ -41,7 +41,9 @@ pub use indexes::{IndexChange, Indexes, quote_command};
 pub use input::{MAX_BYTES, MAX_ELEMENTS};
 pub use libraries::Libraries;
 pub use object::{Consumer, Group, HashField, Object, Pending, Stream};
-pub use payload::{dump, dump_for, dump_functions, undump, undump_functions, undump_noting, undump_pieces};
+pub use payload::{
+    dump, dump_elements, dump_for, dump_functions, undump, undump_functions, undump_noting, undump_pieces,
+};
 pub use pieces::{Piece, PieceSize};
 pub use write::{Encoder, HashEncoding, NODE_BYTES, NODE_ENTRIES};
 pub use write_file::{Checksum, Shape, WRITER_FIELD};

@@ -9,6 +9,7 @@ use crate::{
     pieces::{Piece, PieceSize, Pieces},
     read,
     write::{Encoder, plainest},
+    write_file::Shape,
 };
 
 /// The first version with functions.
@@ -24,6 +25,18 @@ pub fn dump_for(dialect: Dialect, object: &Object) -> Vec<u8> {
     let (code, version) = plainest(object, dialect);
     let mut out = Encoder::default();
     out.object(code, object);
+    seal(out.0, version)
+}
+
+/// Returns the payload of a value whose elements `write` appends. `size_bytes` is about what they take.
+pub fn dump_elements(shape: Shape, size_bytes: usize, write: impl FnOnce(&mut Encoder)) -> Vec<u8> {
+    /// The type, the header of the value, the version and the checksum take no more.
+    const ENVELOPE_BYTES: usize = 32;
+    let (code, version) = shape.code_and_version();
+    let mut out = Encoder(Vec::with_capacity(size_bytes + ENVELOPE_BYTES));
+    out.0.push(code);
+    out.value_header(shape);
+    write(&mut out);
     seal(out.0, version)
 }
 

@@ -4,6 +4,7 @@ use crate::{
     format::{Dialect, VALKEY_VERSION, flag, integer_of, kind},
     listpack::Listpack,
     object::{Group, HashField, Object, Pending, Stream},
+    write_file::Shape,
 };
 
 /// The most entries in a node of a stream. Redis keeps the nodes that it is given, so they have its usual size.
@@ -59,11 +60,11 @@ impl HashEncoding {
 /// The type that an object is written as, and the first version with DUMP that has it.
 pub(crate) fn plainest(object: &Object, dialect: Dialect) -> (u8, u16) {
     match object {
-        Object::String(_) => (kind::STRING, 6),
-        Object::Json(_) => (kind::MODULE, 8),
-        Object::List(_) => (kind::LIST, 6),
-        Object::Set(_) => (kind::SET, 6),
-        Object::SortedSet(_) => (kind::SORTED, 8),
+        Object::String(_) => Shape::String.code_and_version(),
+        Object::Json(text) => Shape::Json(text.len()).code_and_version(),
+        Object::List(elements) => Shape::List(elements.len()).code_and_version(),
+        Object::Set(members) => Shape::Set(members.len()).code_and_version(),
+        Object::SortedSet(members) => Shape::SortedSet(members.len()).code_and_version(),
         Object::Hash(fields) => HashEncoding::of(fields, dialect).code_and_version(),
         Object::Stream(stream) => {
             let mut consumers = stream.groups.iter().flat_map(|group| &group.consumers);
@@ -120,6 +121,7 @@ impl Encoder {
         }
     }
 
+    #[inline]
     fn headed(&mut self, head: u8, rest: &[u8]) {
         self.0.push(head);
         self.0.extend_from_slice(rest);
@@ -141,7 +143,18 @@ impl Encoder {
     }
 
     /// Appends a string: a value, an element of a list or a member of a set.
+    #[inline]
     pub fn string(&mut self, string: &[u8]) {
+        // Most strings are short and no numbers.
+        if let [b'A'..=u8::MAX, ..] = string
+            && string.len() < 0x40
+        {
+            return self.headed(string.len() as u8, string);
+        }
+        self.any_string(string);
+    }
+
+    fn any_string(&mut self, string: &[u8]) {
         match integer_of(string).and_then(|integer| i32::try_from(integer).ok()) {
             Some(small) if i8::try_from(small).is_ok() => self.headed(0xc0, &small.to_le_bytes()[..1]),
             Some(small) if i16::try_from(small).is_ok() => self.headed(0xc1, &small.to_le_bytes()[..2]),

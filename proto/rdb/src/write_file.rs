@@ -43,6 +43,21 @@ pub enum Shape {
     Json(usize),
 }
 
+impl Shape {
+    /// Returns the type's number, and the first version with DUMP that has it.
+    pub(crate) fn code_and_version(self) -> (u8, u16) {
+        match self {
+            Shape::String => (kind::STRING, 6),
+            Shape::List(_) => (kind::LIST, 6),
+            Shape::Set(_) => (kind::SET, 6),
+            Shape::SortedSet(_) => (kind::SORTED, 8),
+            Shape::Hash(_, encoding) => encoding.code_and_version(),
+            Shape::Stream(_) => (kind::STREAM_ACTIVE, 11),
+            Shape::Json(_) => (kind::MODULE, 8),
+        }
+    }
+}
+
 impl Encoder {
     /// Begins a file. Unless a hash has expiring fields, it gets version 11, which Redis since 7.2 and every Valkey can read.
     pub fn header(&mut self, dialect: Dialect, has_field_expiry: bool) {
@@ -101,16 +116,13 @@ impl Encoder {
         if let Some(frequency) = access.frequency {
             self.0.extend([mark::FREQUENCY, frequency]);
         }
-        self.0.push(match shape {
-            Shape::String => kind::STRING,
-            Shape::List(_) => kind::LIST,
-            Shape::Set(_) => kind::SET,
-            Shape::SortedSet(_) => kind::SORTED,
-            Shape::Hash(_, encoding) => encoding.code_and_version().0,
-            Shape::Stream(_) => kind::STREAM_ACTIVE,
-            Shape::Json(_) => kind::MODULE,
-        });
+        self.0.push(shape.code_and_version().0);
         self.string(key);
+        self.value_header(shape);
+    }
+
+    /// Appends what precedes the elements of a value.
+    pub(crate) fn value_header(&mut self, shape: Shape) {
         match shape {
             Shape::String => {}
             Shape::Json(size_bytes) => self.json_header(size_bytes),
