@@ -13,5 +13,8 @@ class Peer:
         program = require_program(*programs)
         self.port = lab.port()
         self.process = lab.spawn(f"peer-{self.port}", program, "--bind", "127.0.0.1", "--port", self.port, "--save", "", *flags)
-        self.client = redis.Redis("127.0.0.1", self.port, decode_responses=True)
+        self.client = self.connect()
         wait_until(self.client.ping, "the peer has started")
+
+    def connect(self, **options):
+        return redis.Redis("127.0.0.1", self.port, decode_responses=True, **options)

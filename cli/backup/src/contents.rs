@@ -75,7 +75,9 @@ impl Trailer {
 /// Decodes a change. Returns `None` if it is damaged, or has an effect that no backup of this version contains.
 pub(crate) fn changes_of(bytes: Bytes) -> Option<wire::Change> {
     let change = wire::Change::decode(bytes).ok()?;
-    let is_absolute = |effect: &wire::Effect| !matches!(effect.kind, None | Some(Effect::Rename(_)));
+    let is_absolute = |effect: &wire::Effect| {
+        !matches!(effect.kind, None | Some(Effect::Rename(_) | Effect::Convert(_) | Effect::Swap(_)))
+    };
     change.effects.iter().all(is_absolute).then_some(change)
 }
 

@@ -153,8 +153,8 @@ impl Fates {
                     self.keys.retain(|(of, _), _| *of != tenant);
                     self.flushed.insert(tenant);
                 }
-                // Nodes replace a rename by absolute effects, and reading a frame rejects one.
-                Kind::Rename(_) => {}
+                // Nodes replace these by absolute effects, and reading a frame rejects them.
+                Kind::Rename(_) | Kind::Convert(_) | Kind::Swap(_) => {}
             }
         }
     }

@@ -9,7 +9,7 @@ use predis_shard::{
     AccessProfile, Context, DeleteReason, Effect, Effects, INLINE_BYTES, Kind, MissCost, Shard, Value,
 };
 use predis_types::{
-    TenantId,
+    Database, TenantId,
     planted::{self, Bug},
 };
 use smallvec::SmallVec;
@@ -34,6 +34,8 @@ const DELETE: u8 = 4;
 const FLUSH: u8 = 5;
 const EDIT: u8 = 6;
 const RENAME: u8 = 7;
+const CONVERT: u8 = 8;
+const SWAP: u8 = 9;
 
 /// The field number of the key in every effect that has one.
 const KEY: u8 = 1;
@@ -57,12 +59,9 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Returns the source and the destination of each rename, in order.
-    pub fn renames(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        self.effects.iter().filter_map(|effect| match *effect {
-            Effect::Rename { from, to } => Some((from, to)),
-            _ => None,
-        })
+    /// Returns true if one of the effects is not [absolute](Effect::is_absolute).
+    pub fn has_relative_effects(&self) -> bool {
+        !self.effects.iter().all(Effect::is_absolute)
     }
 
     /// Gives the keys their miss costs and access profiles. Call it after the effects have been applied.
@@ -93,20 +92,20 @@ pub struct ChangeEncoder {
     bytes: Vec<u8>,
     /// Long values, which are shared instead of copied, each with the offset in `bytes` at which it belongs.
     owned: Vec<(usize, Bytes)>,
-    has_renames: bool,
+    has_relative_effects: bool,
 }
 
 impl ChangeEncoder {
     /// Creates an empty encoder.
     pub const fn new() -> ChangeEncoder {
-        ChangeEncoder { bytes: Vec::new(), owned: Vec::new(), has_renames: false }
+        ChangeEncoder { bytes: Vec::new(), owned: Vec::new(), has_relative_effects: false }
     }
 
     /// Appends an effect. A long value is kept in a buffer of its own, which the encoded change shares. If the value of a `Set`
     /// already has one, pass that as `owned` to avoid the copy.
     pub fn add(&mut self, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
         let (kind, fields) = fields_of(effect);
-        self.has_renames |= kind == RENAME;
+        self.has_relative_effects |= !effect.is_absolute();
         let len: usize = fields.iter().map(|field| field.len()).sum();
         // A lone command starts with an empty buffer, which would otherwise be reallocated for each field.
         self.bytes.reserve(if len > INLINE_BYTES { HEAD_BYTES } else { message_len(message_len(len)) });
@@ -158,15 +157,15 @@ impl ChangeEncoder {
         self.bytes.len() + owned_bytes(&self.owned)
     }
 
-    /// Returns true if one of the effects added so far is a rename.
-    pub fn has_renames(&self) -> bool {
-        self.has_renames
+    /// Returns true if one of the effects added so far is not [absolute](Effect::is_absolute).
+    pub fn has_relative_effects(&self) -> bool {
+        self.has_relative_effects
     }
 
     /// Removes all effects, and keeps the allocated capacity.
     pub fn clear(&mut self) {
         self.bytes.clear();
-        self.has_renames = false;
+        self.has_relative_effects = false;
         if !self.owned.is_empty() {
             self.owned.clear();
         }
@@ -348,7 +347,7 @@ fn read_effect<'a>(mut bytes: impl Input<'a>) -> Result<Effect<&'a [u8]>, Change
     let mut effect = None;
     while !bytes.is_empty() {
         let (kind, payload) = Payload::read(&mut bytes).ok_or(ChangeError::Damaged)?;
-        let Ok(kind @ SET..=RENAME) = u8::try_from(kind) else { continue };
+        let Ok(kind @ SET..=SWAP) = u8::try_from(kind) else { continue };
         let mut remaining = payload.into_message().ok_or(ChangeError::Damaged)?;
         let mut fields = [Field::Absent; 4];
         while !remaining.is_empty() {
@@ -382,12 +381,21 @@ fn fields_of<'a>(effect: &Effect<&'a [u8]>) -> (u8, [Field<'a>; 4]) {
             (DELETE, [Field::bytes(key), Field::number(number_of(reason)), Absent, Absent])
         }
         Effect::Rename { from, to } => (RENAME, [Field::bytes(from), Field::bytes(to), Absent, Absent]),
+        Effect::Convert { key } => (CONVERT, [Field::bytes(key), Absent, Absent, Absent]),
+        Effect::Swap(pair) => {
+            let [first, second] = pair.map(|database| Field::number(database.number().into()));
+            (SWAP, [first, second, Absent, Absent])
+        }
         Effect::Flush => (FLUSH, [Absent; 4]),
     }
 }
 
 /// Reverses [`fields_of`]. Returns `None` if a field has the wrong type or an invalid value.
 fn effect_of(kind: u8, [first, second, third, fourth]: [Field<'_>; 4]) -> Option<Effect<&[u8]>> {
+    if kind == SWAP {
+        let database = |field: Field<'_>| Database::new(field.as_number()?.try_into().ok()?);
+        return Some(Effect::Swap([database(first)?, database(second)?]));
+    }
     let key = first.as_bytes()?;
     // An absent expiry time means no expiry, rather than time 0.
     let at = |field: Field<'_>| field.as_number().map(|at| (field != Field::Absent).then_some(at));
@@ -402,6 +410,7 @@ fn effect_of(kind: u8, [first, second, third, fourth]: [Field<'_>; 4]) -> Option
         EXPIRE => Effect::Expire { key, at: at(second)? },
         DELETE => Effect::Delete { key, reason: reason_of(second.as_number()?) },
         RENAME => Effect::Rename { from: key, to: second.as_bytes().filter(|to| *to != key)? },
+        CONVERT => Effect::Convert { key },
         _ => Effect::Flush,
     })
 }

@@ -8,7 +8,10 @@ use predis_shard::{
     DeleteReason, DeviceFailed, Effect, Effects, HashPosition, POSITION_BITS, Page, PageEntry, PolicyClock,
     Shard, Unread, Value,
 };
-use predis_types::TenantId;
+use predis_types::{
+    Database, TenantId,
+    planted::{self, Bug},
+};
 use std::collections::BTreeSet;
 
 /// The maximum number of keys in a page.
@@ -23,6 +26,9 @@ const END: u64 = 1 << POSITION_BITS;
 /// they have been sent. A rename may bring a value from an unread key to one that the cursor has passed. The pager
 /// [notes](Pager::follow) such a destination, and reads it after the tenant's last key. No key is unread by then, so the pages
 /// end however many keys are renamed.
+///
+/// A swap of databases moves no key in hash order, provided that the receiver numbers the databases as the reader's shard does.
+/// So a tenant's first page begins with the swaps that have been made.
 #[derive(Clone, Debug)]
 pub struct Pager {
     /// The position of the first key that has not been read, or `None` after the last page.
@@ -31,17 +37,24 @@ pub struct Pager {
     unread: Vec<Unread>,
     /// The keys of the cursor's tenant that have to be read although the cursor has passed them.
     renamed: BTreeSet<Bytes>,
+    /// Whether the receiver applies changes by the cursor, and therefore needs the swaps.
+    sends_swaps: bool,
 }
 
 impl Default for Pager {
     fn default() -> Pager {
-        Pager { cursor: Some(Cursor::default()), unread: Vec::new(), renamed: BTreeSet::new() }
+        Pager {
+            cursor: Some(Cursor::default()),
+            unread: Vec::new(),
+            renamed: BTreeSet::new(),
+            sends_swaps: true,
+        }
     }
 }
 
 /// Returns true if a key's page begins before `cursor`.
 fn is_passed(cursor: Cursor, shard: &Shard, tenant: TenantId, key: &[u8]) -> bool {
-    Cursor { tenant, position: shard.position(key).bits() } < cursor
+    Cursor { tenant, position: shard.position(tenant, key).bits() } < cursor
 }
 
 /// Returns what an effect does to the keys before `cursor`, if anything. Later pages bring the other keys.
@@ -56,12 +69,18 @@ pub fn restrict<'a>(
         (Effect::Rename { .. }, Some(key), None) => {
             Some(Effect::Delete { key, reason: DeleteReason::Deleted })
         }
+        (Effect::Swap(_), ..) => (Cursor { tenant, position: 0 } < cursor).then_some(effect),
         (Effect::Flush, ..) | (_, Some(_), _) => Some(effect),
         _ => None,
     }
 }
 
 impl Pager {
+    /// Creates a pager for a backup or for saved keys, whose pages have only absolute effects.
+    pub fn absolute() -> Pager {
+        Pager { sends_swaps: false, ..Pager::default() }
+    }
+
     /// Returns where the next page begins, or `None` after the last one.
     pub fn cursor(&self) -> Option<Cursor> {
         self.cursor
@@ -104,6 +123,9 @@ impl Pager {
         let position = if tenant == from.tenant { from.position } else { 0 };
         let page = read_keys(shard, Cursor { tenant, position }, bytes)?;
         let next = page.next;
+        if self.sends_swaps && position == 0 {
+            shard.database_swaps(tenant).into_iter().for_each(|pair| effects.push(Effect::Swap(pair)));
+        }
         self.add(page, clock_of(tenant), &mut effects);
         self.cursor = match next {
             Some(position) => Some(Cursor { tenant, position: position.bits() }),
@@ -122,20 +144,45 @@ impl Pager {
             && self.cursor.is_some_and(|cursor| cursor.tenant == tenant && cursor.position < END)
     }
 
-    /// Takes account of the renames in a change, which the receiver applies before the next page.
+    /// Takes account of the renames and swaps in the change that `shard` has applied last. The receiver applies that change
+    /// before the next page.
     pub fn follow(&mut self, shard: &Shard, change: &Change<'_>) {
         let Some(cursor) = self.cursor.filter(|cursor| cursor.tenant == change.tenant) else { return };
-        for (from, to) in change.renames() {
-            self.renamed.remove(to);
-            self.unread.retain(|unread| unread.key() != to);
-            let is_missing = self.renamed.remove(from) || !is_passed(cursor, shard, cursor.tenant, from);
-            if !is_passed(cursor, shard, cursor.tenant, to) {
-                self.unread.retain(|unread| unread.key() != from);
-            } else if is_missing {
-                self.renamed.insert(Bytes::copy_from_slice(to));
-            } else if let Some(unread) = self.unread.iter_mut().find(|unread| unread.key() == from) {
-                unread.rename(to);
+        // The shard knows positions only by the numbers that the databases have after the change, so all keys are given those.
+        let swaps = change.effects.iter().filter_map(|effect| match effect {
+            Effect::Swap(pair) => Some(*pair),
+            _ => None,
+        });
+        let swaps: Vec<[Database; 2]> = swaps.collect();
+        if !swaps.is_empty() {
+            self.renamed = self.renamed.iter().map(|key| after_swaps(key, &swaps)).collect();
+            self.unread.iter_mut().for_each(|unread| unread.rename(&after_swaps(unread.key(), &swaps)));
+        }
+        let mut later_swaps = &swaps[..];
+        for effect in &change.effects {
+            match effect {
+                Effect::Swap(_) => later_swaps = &later_swaps[1..],
+                Effect::Rename { from, to } => self.follow_rename(
+                    shard,
+                    cursor,
+                    &after_swaps(from, later_swaps),
+                    after_swaps(to, later_swaps),
+                ),
+                _ => {}
             }
+        }
+    }
+
+    fn follow_rename(&mut self, shard: &Shard, cursor: Cursor, from: &[u8], to: Bytes) {
+        self.renamed.remove(&to);
+        self.unread.retain(|unread| unread.key() != to);
+        let is_missing = self.renamed.remove(from) || !is_passed(cursor, shard, cursor.tenant, from);
+        if !is_passed(cursor, shard, cursor.tenant, &to) {
+            self.unread.retain(|unread| unread.key() != from);
+        } else if is_missing && !planted::active(Bug::RenameNotFollowed) {
+            self.renamed.insert(to);
+        } else if let Some(unread) = self.unread.iter_mut().find(|unread| unread.key() == from) {
+            unread.rename(&to);
         }
     }
 
@@ -168,6 +215,12 @@ impl Pager {
         self.unread = page.unread;
         page.entries.into_iter().for_each(|entry| effects.push(entry.into()));
     }
+}
+
+/// Returns the key under which a value is stored after some swaps.
+fn after_swaps(key: &[u8], swaps: &[[Database; 2]]) -> Bytes {
+    let swapped = |database: Database| swaps.iter().fold(database, |database, pair| database.swapped(*pair));
+    Bytes::copy_from_slice(&Database::renumber(key, swapped))
 }
 
 /// Reads about `bytes` of one tenant's keys.

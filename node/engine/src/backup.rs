@@ -92,7 +92,7 @@ pub enum ReadError {
     /// The changes that the caller had not consumed yet did not fit into the buffer, or included the rename of a collection that
     /// is too large for one change.
     #[error(
-        "the reader fell too far behind the changes made to the partition, or a very large collection was renamed"
+        "the reader fell too far behind the changes made to the partition, or a change such as SWAPDB was too large to record"
     )]
     BufferOverflow,
     /// The in-sync replicas did not acknowledge the cut in time.
@@ -209,7 +209,7 @@ impl Backup {
             awaits_commit: true,
             stage: Stage::Pages,
             assembler: PageAssembler::default(),
-            pager: Pager::default(),
+            pager: Pager::absolute(),
             held: Changes::default(),
             page_bytes_read: 0,
             change_bytes_returned: 0,

@@ -405,6 +405,7 @@ impl Server {
             self.cursors.expire(now_us);
             self.stats.memory.sample(&self.context.engine.memory);
             let clients = self.revalidate_users();
+            self.clients.take_sample(&clients);
             self.enforce_memory_limits(&clients, now_us);
 
             let idle_timeout_us = self.context.tunables.timeout_s().saturating_mul(1_000_000);

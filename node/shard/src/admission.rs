@@ -30,6 +30,11 @@ pub(crate) fn max_entry_cost(pool: &Pool) -> u64 {
     pool.budget().saturating_sub(Cost::Memory.of_keyspace())
 }
 
+/// Returns true if the data that `request` adds fits into the budget without any eviction.
+pub fn fits_without_eviction(pool: &Pool, request: &Request<'_>) -> bool {
+    pool.budget() == u64::MAX || !pool.over_with(stated_cost(request))
+}
+
 impl Shard {
     /// Returns true if there is enough memory for the data that `request` adds. The request is not validated here; an
     /// invalid request gets its error when it is executed.
@@ -123,7 +128,9 @@ impl Shard {
             return cost;
         }
         let existing = self.with_store(cx, effects, |store| {
-            store.lookup(request.key()).map(|at| Cost::Memory.of_entry(&store.entry(at)))
+            store
+                .lookup(store.keyspace.rehash(request).key())
+                .map(|at| Cost::Memory.of_entry(&store.entry(at)))
         });
         // The cost of the existing entry already includes the per-entry overhead.
         existing.map_or(cost, |existing| existing + cost.saturating_sub(Cost::Memory.of(0, 0, false)))

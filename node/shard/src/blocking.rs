@@ -39,8 +39,7 @@ impl Shard {
 
     /// Whether a key that has changed is worth making a command again: it has the command's type, or may have lost its group.
     pub fn wakes(&self, tenant: TenantId, key: &[u8], command: &CommandSpec) -> bool {
-        let found = self.tenants.get(tenant).and_then(|keyspace| keyspace.seek(keyspace.hash(key), key));
         command.id == CommandId::Xreadgroup
-            || found.is_some_and(|(_, entry)| entry.form().kind() == Kind::of(command.group))
+            || self.entry(tenant, key).is_some_and(|entry| entry.form().kind() == Kind::of(command.group))
     }
 }

@@ -122,7 +122,7 @@ impl Shard {
 
     /// Sets `key` to a string of `value_bytes` that is already in device memory, with a time to live if `ttl_ms` is given.
     /// `put` stores the string under the given space and expiry time, and returns its address. If it returns `None`, or the
-    /// shard has no device, nothing changes and the result is false.
+    /// shard has no device or swapped databases, nothing changes and the result is false.
     ///
     /// The recorded effect has an empty value, so `effects` must only count effects, not keep them.
     pub fn set_from_device(
@@ -136,8 +136,9 @@ impl Shard {
     ) -> bool {
         self.with_store(cx, effects, |store| {
             let expire_at_ms = ttl_ms.map(|ttl_ms| store.now_ms().saturating_add(ttl_ms));
-            let Some(address) = store.keyspace.tiered().and_then(|tiered| put(tiered.space, expire_at_ms))
-            else {
+            // The caller writes the key to the device, and knows only its logical form.
+            let tiered = store.keyspace.tiered().filter(|_| !store.keyspace.is_renumbered());
+            let Some(address) = tiered.and_then(|tiered| put(tiered.space, expire_at_ms)) else {
                 return false;
             };
             let resident = Resident { address, key_bytes: key.len(), value_bytes };

@@ -24,7 +24,7 @@ impl Store<'_> {
     /// costs little and spares a full sync in progress from reading the destination again. So is a string on the device.
     pub(crate) fn renames_in_place(&self, at: Place) -> bool {
         let entry = self.entry(at);
-        entry.inline().is_none() && entry.resident().is_none() && self.tuning.allows_renames()
+        entry.inline().is_none() && entry.resident().is_none() && self.tuning.allows_relative_effects()
     }
 
     /// Moves the value and the expiry time of an existing key to another key.

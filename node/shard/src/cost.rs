@@ -79,7 +79,7 @@ pub(crate) fn of_field(order: Order, name_bytes: usize, value_bytes: usize) -> u
     match order {
         Order::Arrival => in_index(),
         Order::Name => in_tree(value_bytes),
-        Order::Score => in_index() + in_tree(8),
+        Order::Score | Order::Expiry => in_index() + in_tree(8),
     }
 }
 

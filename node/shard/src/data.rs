@@ -8,6 +8,7 @@ mod tiered;
 
 pub(crate) use tiered::Tiered;
 
+use std::borrow::Cow;
 use std::mem::take;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use predis_policy::{Entries, EntryInfo, MissCost, Rank};
 
 use crate::arena::{Arena, Place};
 use crate::cost::{self, Cost, INLINE_BYTES};
+use crate::database_map::DatabaseMap;
 use crate::entry::{Apart, Entry};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::{Index, IndexPage, Keys};
@@ -33,6 +35,7 @@ const USUAL_BLOCK_RECORDS: usize = 192;
 /// The entries of a keyspace, without accounting or statistics.
 pub(crate) struct Data {
     pub(crate) hasher: KeyHasher,
+    pub(crate) database_map: DatabaseMap,
     pub(crate) cost: Cost,
     /// Whether values declare their size; see [`crate::Shard::with_declared_sizes`].
     pub(crate) declared_sizes: bool,
@@ -87,6 +90,7 @@ impl Data {
     pub(crate) fn new(hasher: KeyHasher, (cost, declared_sizes): (Cost, bool)) -> Data {
         Data {
             hasher,
+            database_map: DatabaseMap::default(),
             cost,
             declared_sizes,
             index: Index::default(),
@@ -147,7 +151,19 @@ impl Data {
         self.cost.of_entry(&entry)
     }
 
-    /// Returns the place of `key`, even if the key has expired.
+    /// Returns the hash under which a logical key is stored.
+    #[inline]
+    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
+        self.hasher.hash(&self.database_map.physical_key(key))
+    }
+
+    /// Returns the logical key of the entry at a place.
+    #[inline]
+    pub(crate) fn key(&self, at: Place) -> Cow<'_, [u8]> {
+        self.database_map.logical_key(self.arena.record(at).key())
+    }
+
+    /// Returns the place of a logical key, even if the key has expired.
     #[inline(never)]
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
         self.find_record(hash, key).map(|(at, _)| at)
@@ -159,8 +175,26 @@ impl Data {
         self.find_record(hash, key).map(|(at, record)| (at, self.entry_of(record)))
     }
 
+    /// Returns the entry of a physical key.
+    pub(crate) fn seek_physical(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
+        self.find_physical(hash, key).map(|(_, record)| self.entry_of(record))
+    }
+
     #[inline(always)]
     fn find_record(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
+        if self.database_map.is_identity() {
+            return self.find_physical(hash, key);
+        }
+        self.find_renumbered(hash, key).map(|at| (at, self.arena.record(at)))
+    }
+
+    #[cold]
+    fn find_renumbered(&self, hash: u64, key: &[u8]) -> Option<Place> {
+        self.find_physical(hash, &self.database_map.physical_key(key)).map(|(at, _)| at)
+    }
+
+    #[inline(always)]
+    fn find_physical(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
         self.index.find_map(
             hash,
             #[inline(always)]
@@ -178,8 +212,8 @@ impl Data {
         self.index.find(hash, is_match).map(Place::from_bits)
     }
 
-    /// Writes a new record and returns its place. An out-of-line value gets a new slot. The record is not added to the
-    /// index.
+    /// Writes a new record for a physical key, and returns its place. An out-of-line value gets a new slot. The record is not
+    /// added to the index.
     pub(crate) fn add(
         &mut self,
         rank: Rank,

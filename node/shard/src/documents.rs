@@ -22,7 +22,7 @@ impl StoredDocument {
     pub(crate) fn of(entry: Entry<'_>, version: u64, names: Option<&[Bytes]>) -> Option<StoredDocument> {
         let kind = entry.form().kind()?;
         let stored = entry.fields(kind).ok()?;
-        let copy = |value| Bytes::copy_from_slice(field_expiry::split(kind, value).1);
+        let copy = |value| Bytes::copy_from_slice(stored.timed(kind.order()).value(value));
         let fields = match names {
             Some([]) => Vec::new(),
             _ if kind == Kind::JSON => {

@@ -1,11 +1,12 @@
 //! Effects describe what a command changed. They are the only way in which a shard's data changes.
 //!
 //! An effect depends on no clock or randomness, so applying the same effects in order to equal shards gives equal shards.
-//! Every effect but a rename is also *absolute*: it contains the values and times that it sets, so it can be applied to a
-//! copy of any age. Transport and storage of effects are handled in other crates.
+//! Most effects are also [absolute](Effect::is_absolute): they contain the values and times that they set, so they can be applied
+//! to a copy of any age. Transport and storage of effects are handled in other crates.
 
 use bytes::Bytes;
 use predis_policy::{AccessProfile, MissCost};
+use predis_types::Database;
 
 use crate::types::Kind;
 use crate::undo::UndoLog;
@@ -76,12 +77,26 @@ pub enum Effect<B = Bytes> {
         /// The destination, which differs from the source.
         to: B,
     },
+    /// Converts a plain hash into one whose fields can expire. Any other value is unchanged.
+    Convert {
+        /// The key.
+        key: B,
+    },
+    /// Exchanges the keys of two different databases.
+    Swap([Database; 2]),
     /// Deletes all of the tenant's keys in this partition.
     Flush,
 }
 
 impl<B> Effect<B> {
-    /// Returns the affected key, which is the destination of a rename, or `None` for a flush, which affects all keys.
+    /// Returns false for a *relative* effect, which stands for data that it does not contain. Whatever reads a shard in pages has
+    /// to know of those.
+    #[inline]
+    pub fn is_absolute(&self) -> bool {
+        !matches!(self, Effect::Rename { .. } | Effect::Convert { .. } | Effect::Swap(_))
+    }
+
+    /// Returns the affected key, which is the destination of a rename, or `None` if the effect may change any key.
     pub fn key(&self) -> Option<&B> {
         match self {
             Effect::Set { key, .. }
@@ -89,8 +104,9 @@ impl<B> Effect<B> {
             | Effect::Edit { key, .. }
             | Effect::Expire { key, .. }
             | Effect::Delete { key, .. }
-            | Effect::Rename { to: key, .. } => Some(key),
-            Effect::Flush => None,
+            | Effect::Rename { to: key, .. }
+            | Effect::Convert { key } => Some(key),
+            Effect::Swap(_) | Effect::Flush => None,
         }
     }
 
@@ -115,6 +131,8 @@ impl<B> Effect<B> {
             Effect::Expire { key, at } => Effect::Expire { key: convert(key), at: *at },
             Effect::Delete { key, reason } => Effect::Delete { key: convert(key), reason: *reason },
             Effect::Rename { from, to } => Effect::Rename { from: convert(from), to: convert(to) },
+            Effect::Convert { key } => Effect::Convert { key: convert(key) },
+            Effect::Swap(pair) => Effect::Swap(*pair),
             Effect::Flush => Effect::Flush,
         }
     }
@@ -128,9 +146,9 @@ impl Effect {
             Effect::Write { key, bytes, .. } | Effect::Edit { key, fields: bytes, .. } => {
                 key.len() + bytes.len()
             }
-            Effect::Expire { key, .. } | Effect::Delete { key, .. } => key.len(),
+            Effect::Expire { key, .. } | Effect::Delete { key, .. } | Effect::Convert { key } => key.len(),
             Effect::Rename { from, to } => from.len() + to.len(),
-            Effect::Flush => 0,
+            Effect::Swap(_) | Effect::Flush => 0,
         }
     }
 
@@ -140,9 +158,10 @@ impl Effect {
     }
 }
 
-/// Returns the keys that `effects` change, or `None` if they include a flush, which changes all keys.
+/// Returns the keys that `effects` change, or `None` if they include a flush or a swap, which may change any key.
 pub fn changed_keys(effects: &[Effect]) -> Option<Vec<Bytes>> {
-    (!effects.contains(&Effect::Flush)).then(|| effects.iter().flat_map(Effect::keys).cloned().collect())
+    let has_keys = effects.iter().all(|effect| effect.key().is_some());
+    has_keys.then(|| effects.iter().flat_map(Effect::keys).cloned().collect())
 }
 
 /// Receives the effects of an operation as they are applied.
@@ -164,7 +183,8 @@ pub trait Journal {
     /// is not bounded by the size of the request.
     fn record_work(&mut self, _fields: usize) {}
 
-    /// Returns the log in which to save what each effect overwrites, if the operation may have to be undone. A flush is not saved.
+    /// Returns the log in which to save what each effect overwrites, if the operation may have to be undone. A flush or a
+    /// swap is not saved.
     fn undo_log(&mut self) -> Option<&mut UndoLog> {
         None
     }

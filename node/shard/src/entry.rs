@@ -40,6 +40,7 @@ impl<'a> Entry<'a> {
         Entry { record, apart }
     }
 
+    /// Returns the [physical](crate::database_map) key.
     pub(crate) fn key(&self) -> &'a [u8] {
         self.record.key()
     }

@@ -7,10 +7,11 @@ use std::ptr;
 use predis_resp::{CommandId, Group, parse_integer};
 use predis_types::TenantId;
 
-use crate::collection;
+use crate::collection::{self, Fields};
+use crate::effect::Journal;
 use crate::request::Request;
 use crate::shard::Shard;
-use crate::types::{Kind, hash_combined, json, sort, visited_entries};
+use crate::types::{Kind, hash_combined, json, list, set, sort, visited_entries};
 
 /// A command runs long if it visits this many elements, which takes a few milliseconds.
 pub const LONG_WORK: usize = 1 << 15;
@@ -26,8 +27,8 @@ const CELLS_PER_ELEMENT: usize = 64;
 const UNKNOWN_FRACTION: usize = 8;
 
 impl Shard {
-    /// About how many elements a command will visit. Small amounts may be reported as zero.
-    pub fn estimate(&self, tenant: TenantId, request: &Request<'_>) -> usize {
+    /// Returns about how many elements a command will visit, if its effects go to `journal`. Small amounts may be reported as zero.
+    pub fn estimate(&self, tenant: TenantId, request: &Request<'_>, journal: &impl Journal) -> usize {
         if request.command.id == CommandId::Restore {
             return request.args.get(3).map_or(0, |payload| payload.len() / MIN_ELEMENT_BYTES as usize);
         }
@@ -37,9 +38,10 @@ impl Shard {
         if request.command.group == Group::Json {
             return json::estimate(request, || self.document_bytes(tenant, request));
         }
-        let is_rename =
-            matches!(request.command.id, CommandId::Rename | CommandId::Renamenx | CommandId::Move);
-        let reach = reach(request).filter(|_| !(is_rename && self.tuning.allows_renames()));
+        let reach = match request.command.id {
+            CommandId::Copy if !journal.reads_values() && !self.has_exports() => Some(Reach::Leaves),
+            _ => reach(request, self.tuning.allows_relative_effects()),
+        };
         let Some(reach) = reach else { return request.args.len() };
         if let Reach::Exactly(count) = reach {
             return count;
@@ -47,23 +49,17 @@ impl Shard {
         let is_large =
             |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
         let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
+        let first_hash = keyspace.rehash(request).hash;
         let visited_in = |position: usize, key: &[u8]| {
-            let is_hashed =
+            let is_first =
                 request.args.get(request.command.keys.first).is_some_and(|first| ptr::eq(*first, key));
-            let (_, entry) = keyspace.seek(if is_hashed { request.hash } else { keyspace.hash(key) }, key)?;
+            let (_, entry) = keyspace.seek(if is_first { first_hash } else { keyspace.hash(key) }, key)?;
             Some(match entry.form().kind() {
-                Some(Kind::STREAM) if matches!(reach, Reach::Stream) => {
-                    visited_entries(entry.fields(Kind::STREAM).ok()?, request, position)
+                Some(kind) => reach.in_collection(kind, entry.fields_unchecked(), request, position),
+                None if matches!(reach, Reach::All | Reach::Leaves) => {
+                    collection::work(entry.string_len().ok()?)
                 }
-                _ if matches!(reach, Reach::Stream) => 0,
-                kind if matches!(reach, Reach::PlainHash) && kind != Some(Kind::HASH) => 0,
-                // Only lists and sorted sets have an order in which SORT can stop early.
-                Some(Kind::SET) if matches!(request.command.id, CommandId::Sort | CommandId::SortRo) => {
-                    entry.fields(Kind::SET).ok()?.len()
-                }
-                Some(Kind::JSON) => entry.fields(Kind::JSON).ok()?.work(),
-                Some(kind) => reach.of(entry.fields(kind).ok()?.len()),
-                None => collection::work(entry.string_len().ok()?),
+                None => 0,
             })
         };
         let visited =
@@ -75,7 +71,7 @@ impl Shard {
     fn document_bytes(&self, tenant: TenantId, request: &Request<'_>) -> usize {
         let Some(keyspace) = self.tenants.get(tenant) else { return 0 };
         let size = |(position, key)| {
-            let hash = if position == 0 { request.hash } else { keyspace.hash(key) };
+            let hash = if position == 0 { keyspace.rehash(request).hash } else { keyspace.hash(key) };
             Some(keyspace.seek(hash, key)?.1.fields(Kind::JSON).ok()?.cost() as usize)
         };
         request.keys().enumerate().filter_map(size).sum()
@@ -83,10 +79,7 @@ impl Shard {
 
     /// LCS fills a table with one cell for each pair of bytes.
     fn lcs_work(&self, tenant: TenantId, request: &Request<'_>) -> usize {
-        let len = |key: &[u8]| {
-            let keyspace = self.tenants.get(tenant)?;
-            keyspace.seek(keyspace.hash(key), key)?.1.string_len().ok()
-        };
+        let len = |key: &[u8]| self.entry(tenant, key)?.string_len().ok();
         request.keys().map(|key| len(key).unwrap_or(0)).fold(1, usize::saturating_mul) / CELLS_PER_ELEMENT
     }
 }
@@ -100,7 +93,13 @@ fn total(request: &Request<'_>, mut visited: impl Iterator<Item = usize>) -> usi
     let replaced = if stores { visited.next().unwrap_or(0) } else { 0 };
     let per_input = match id {
         Sinter | Sinterstore | Sintercard | Zinter | Zinterstore | Zintercard => visited.min(),
-        Sdiff | Sdiffstore | Zdiff | Zdiffstore => visited.next(),
+        Sdiff | Sdiffstore | Zdiff | Zdiffstore => {
+            visited.next().filter(|_| !set::repeats_first(request.keys().skip(usize::from(stores))))
+        }
+        // Without options, COPY does nothing if its destination exists.
+        Copy if request.args.len() == 3 => {
+            return visited.next().filter(|_| visited.next() == Some(0)).unwrap_or(0);
+        }
         _ => return visited.sum(),
     };
     replaced + per_input.unwrap_or(0) * (request.keys().count() - usize::from(stores))
@@ -110,12 +109,18 @@ fn total(request: &Request<'_>, mut visited: impl Iterator<Item = usize>) -> usi
 #[derive(Clone, Copy)]
 enum Reach {
     All,
+    /// All elements of a collection with a hash index. Any other is copied or freed a leaf at a time.
+    Leaves,
     AtMost(usize),
     /// Elements may repeat, so the key's size does not matter.
     Exactly(usize),
     /// The stream module counts them.
     Stream,
-    /// All fields of a hash in which no field has had an expiry time, because the first one converts the whole hash.
+    /// The list module finds out where the search ends.
+    ListSearch,
+    /// At most so many elements of a list or a sorted set. A set has no order in which SORT could stop early.
+    Sorted(usize),
+    /// All fields of a hash in which no field has had an expiry time, because the first one rewrites the hash.
     PlainHash,
     /// Inclusive ranks; negative ones count from the end.
     Ranks(i64, i64),
@@ -126,25 +131,36 @@ enum Reach {
 }
 
 impl Reach {
-    fn of(self, len: usize) -> usize {
-        match self {
-            Reach::All | Reach::Stream | Reach::PlainHash => len,
-            Reach::Exactly(count) => count,
-            Reach::AtMost(count) => count.min(len),
-            Reach::AllBut(start, stop) => len - Reach::Ranks(start, stop).of(len),
-            Reach::Unknown(count) => count.min(len / UNKNOWN_FRACTION),
-            Reach::Ranks(start, stop) => {
-                let len = len as i64;
-                let [start, stop] =
-                    [start, stop].map(|rank| if rank < 0 { rank.saturating_add(len) } else { rank });
-                (stop.min(len - 1).saturating_sub(start.max(0)).saturating_add(1)).max(0) as usize
-            }
+    /// Returns how many fields a request visits in the collection that is its key number `position`.
+    fn in_collection(self, kind: Kind, fields: Fields<'_>, request: &Request<'_>, position: usize) -> usize {
+        let len = fields.len();
+        match (self, kind) {
+            (Reach::Stream, Kind::STREAM) => visited_entries(fields, request, position),
+            (Reach::ListSearch, Kind::LIST) => list::searched_len(fields, request),
+            (Reach::Leaves, _) if !fields.is_indexed() => collection::work(fields.cost() as usize),
+            (Reach::All | Reach::Leaves, Kind::JSON) => fields.work(),
+            (Reach::All | Reach::Leaves, _)
+            | (Reach::PlainHash, Kind::HASH)
+            | (Reach::Sorted(_), Kind::SET) => len,
+            (Reach::Stream | Reach::ListSearch | Reach::PlainHash, _) => 0,
+            (Reach::Exactly(count), _) => count,
+            (Reach::AtMost(count) | Reach::Sorted(count), _) => count.min(len),
+            (Reach::Ranks(start, stop), _) => count_ranks(start, stop, len),
+            (Reach::AllBut(start, stop), _) => len - count_ranks(start, stop, len),
+            (Reach::Unknown(count), _) => count.min(len / UNKNOWN_FRACTION),
         }
     }
 }
 
-/// `None` for commands whose work depends on their arguments alone, or cannot be told without running them.
-fn reach(request: &Request<'_>) -> Option<Reach> {
+fn count_ranks(start: i64, stop: i64, len: usize) -> usize {
+    let len = len as i64;
+    let [start, stop] = [start, stop].map(|rank| if rank < 0 { rank.saturating_add(len) } else { rank });
+    (stop.min(len - 1).saturating_sub(start.max(0)).saturating_add(1)).max(0) as usize
+}
+
+/// `None` for commands whose work depends on their arguments alone, or cannot be told without running them. Without
+/// `has_relative_effects`, renames and conversions copy their values.
+fn reach(request: &Request<'_>, has_relative_effects: bool) -> Option<Reach> {
     use CommandId::*;
     let args = request.args;
     let integer = |at: usize| parse_integer(args.get(at)?);
@@ -161,15 +177,20 @@ fn reach(request: &Request<'_>) -> Option<Reach> {
     let ranks = |first: usize| Some(Reach::Ranks(integer(first)?, integer(first + 1)?));
     let has_limit =
         || matches!(args, [.., name, count] if name.eq_ignore_ascii_case(b"LIMIT") && *count != b"0");
-    let max_len = || usize::try_from(integer(option(b"MAXLEN")? + 1)?).ok().filter(|len| *len > 0);
     match request.command.id {
         Sintercard | Zintercard if has_limit() => Some(Reach::Unknown(usize::MAX)),
-        Sort | SortRo => Some(Reach::AtMost(sort::visited_elements(request))),
-        Lpos if max_len().is_some() => max_len().map(Reach::AtMost),
+        Sort | SortRo => Some(Reach::Sorted(sort::visited_elements(request))),
+        Lpos | Lrem | Linsert => Some(Reach::ListSearch),
+        Rename | Renamenx | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat | Hgetex | Hsetex
+            if has_relative_effects =>
+        {
+            None
+        }
         Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore | Sunionstore
         | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore | Zdiffstore
-        | Zintercard | Lrem | Linsert | Lpos | Del | Dump | Copy | Rename | Renamenx | Move | Bitcount
-        | Bitpos | Bitop | Digest => Some(Reach::All),
+        | Zintercard | Del | Dump | Copy | Rename | Renamenx | Move | Bitcount | Bitpos | Bitop | Digest => {
+            Some(Reach::All)
+        }
         Hexpire | Hpexpire | Hexpireat | Hpexpireat => Some(Reach::PlainHash),
         Hgetex | Hsetex if hash_combined::has_expiry_time(request) => Some(Reach::PlainHash),
         Srandmember | Hrandfield | Zrandmember if integer(2)? < 0 => {
@@ -221,8 +242,14 @@ mod tests {
             "ZINTERCARD 1 ranked LIMIT 0",
             "ZINTER 2 ranked ranked",
             "ZDIFFSTORE to 2 ranked missing",
+            "COPY big new",
+            "COPY big big DB 1",
             "SORT_RO big BY nosort",
             "LPOS big a MAXLEN 0",
+            "LPOS big 1 RANK -1",
+            "LPOS big 1 COUNT 3",
+            "LREM big 0 1",
+            "LINSERT big BEFORE 30000 a",
             "ZRANGE ranked -inf +inf BYSCORE",
         ];
         let short = [
@@ -239,8 +266,14 @@ mod tests {
             "ZINTERCARD 1 ranked LIMIT 10",
             "ZINTERSTORE to 2 ranked missing",
             "ZDIFF 2 missing ranked",
+            "ZDIFFSTORE to 3 ranked missing ranked",
+            "COPY big small",
             "SORT_RO big BY nosort LIMIT 50000 10",
             "LPOS big a MAXLEN 100",
+            "LPOS big 1 RANK 2",
+            "LREM big 2 1",
+            "LREM big -1 32767",
+            "LINSERT big AFTER 100 a",
             "ZRANGE ranked -inf +inf BYSCORE LIMIT 0 10",
             "ZRANGEBYSCORE ranked -inf 5",
         ];
@@ -257,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_expiry_time_in_a_large_hash_runs_long() {
+    fn the_first_expiry_time_in_a_large_hash_runs_long_only_beside_old_members() {
         let mut rig = Rig::new();
         let fields: String = (0..LONG_WORK).map(|number| format!(" {number} {number}")).collect();
         rig.script(&[(&format!("HSET big{fields}"), ":32768")]);
@@ -271,6 +304,8 @@ mod tests {
             "HGETDEL big FIELDS 1 0",
             "MSETEX 1 big v EX 9",
         ];
+        converting.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
+        rig.set_metadata_version(8);
         converting.iter().for_each(|line| assert!(rig.runs_long(line), "{line}"));
         short.iter().for_each(|line| assert!(!rig.runs_long(line), "{line}"));
         rig.script(&[(converting[0], ":1")]);

@@ -19,13 +19,56 @@ pub struct Event<'a> {
     pub key: &'a [u8],
 }
 
+/// The names of the events on the source and on the destination of a command that moves a key.
+#[derive(Clone, Copy)]
+struct MoveEvents {
+    from: &'static str,
+    to: &'static str,
+}
+
+const RENAME: MoveEvents = MoveEvents { from: "rename_from", to: "rename_to" };
+const MOVE: MoveEvents = MoveEvents { from: "move_from", to: "move_to" };
+
+/// A key that a command has moved.
+struct Moved<'a> {
+    events: MoveEvents,
+    from: &'a [u8],
+    to: &'a [u8],
+}
+
+impl<'a> Moved<'a> {
+    /// Finds the move at the end of a command's effects, and returns it with the effects before it.
+    fn split_off(request: &Request<'_>, effects: &'a [Effect]) -> Option<(&'a [Effect], Moved<'a>)> {
+        let events = match request.command.id {
+            CommandId::Rename | CommandId::Renamenx => RENAME,
+            CommandId::Move => MOVE,
+            _ => return None,
+        };
+        match effects {
+            [before @ .., Effect::Rename { from, to }]
+            | [before @ .., Effect::Set { key: to, .. }, Effect::Delete { key: from, .. }] => {
+                Some((before, Moved { events, from, to }))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns the key to which the effects of a RENAME, RENAMENX, MOVE or COPY have given a value.
+pub fn destination<'a>(request: &Request<'_>, effects: &'a [Effect]) -> Option<&'a [u8]> {
+    match (request.command.id, effects) {
+        (CommandId::Copy, [.., Effect::Set { key, .. }]) => Some(key),
+        _ => Moved::split_off(request, effects).map(|(_, moved)| moved.to),
+    }
+}
+
 impl Event<'_> {
     /// Renames the event of a RESTORE or a DEL that does the work of `command`, whose keys are in several slots.
     pub fn attribute_to(&mut self, command: CommandId) {
         use CommandId::*;
         (self.class, self.name) = match (self.name, command) {
-            ("del", Rename | Renamenx) => (b'g', "rename_from"),
-            ("restore", Rename | Renamenx) => (b'g', "rename_to"),
+            ("del", Rename | Renamenx) => (b'g', RENAME.from),
+            ("restore", Rename | Renamenx) => (b'g', RENAME.to),
             ("restore", Copy) => (b'g', "copy_to"),
             ("restore", Bitop) => (b'$', "set"),
             ("restore", Pfmerge) => (b'$', "pfadd"),
@@ -44,18 +87,9 @@ impl Event<'_> {
 /// expired must have been removed before the command, by [`crate::Shard::expire_fields_for`].
 pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<Event<'a>> {
     let mut events = Vec::new();
-    for effect in effects {
+    let (before_move, moved) = request.and_then(|request| Moved::split_off(request, effects)).unzip();
+    for effect in before_move.unwrap_or(effects) {
         let Some(key) = effect.key() else { continue };
-        if let (Effect::Rename { from, .. }, Some(request)) = (effect, request) {
-            let is_move = request.command.id == CommandId::Move;
-            let names = if is_move { ["move_to", "move_from"] } else { ["rename_to", "rename_from"] };
-            events.extend(names.into_iter().zip([key, from]).map(|(name, key)| Event {
-                class: b'g',
-                name,
-                key,
-            }));
-            continue;
-        }
         let named = match (effect, request) {
             (Effect::Delete { reason: DeleteReason::Expired, .. }, _) => Some((b'x', "expired")),
             (Effect::Delete { reason: DeleteReason::Evicted, .. }, _) => Some((b'e', "evicted")),
@@ -68,11 +102,12 @@ pub fn events<'a>(request: Option<&Request<'_>>, effects: &'a [Effect]) -> Vec<E
         events.extend(named.into_iter().chain(expiry).map(|(class, name)| Event { class, name, key }));
     }
     events.dedup();
-    // Redis reports the source of a move before its destination.
-    if let [.., to, from] = &mut events[..]
-        && from.name.ends_with("_from")
-    {
-        std::mem::swap(to, from);
+    if let Some(Moved { events: names, from, to }) = moved {
+        events.extend([(names.from, from), (names.to, to)].map(|(name, key)| Event {
+            class: b'g',
+            name,
+            key,
+        }));
     }
     events
 }
@@ -100,13 +135,9 @@ fn of_command(request: &Request<'_>, effect: &Effect) -> Option<(u8, &'static st
         ));
     }
     let generic = match (request.command.id, effect) {
-        (Rename | Renamenx, Effect::Delete { .. }) => "rename_from",
-        (Move, Effect::Delete { .. }) => "move_from",
         (_, Effect::Delete { .. }) => "del",
         (_, Effect::Expire { at: None, .. }) => "persist",
         (_, Effect::Expire { .. }) => "expire",
-        (Rename | Renamenx, _) => "rename_to",
-        (Move, _) => "move_to",
         (Copy, _) => "copy_to",
         (Restore, _) => "restore",
         _ => {

@@ -55,6 +55,13 @@ fn execute<R: Responder>(
 ) -> Result<(), CommandError> {
     let command = request.command;
     command.check_arity(request.args.len())?;
+    let rehashed;
+    let request = if store.keyspace.is_renumbered() {
+        rehashed = store.keyspace.rehash(request);
+        &rehashed
+    } else {
+        request
+    };
     if store.keyspace.tiered().is_some() {
         fetch_from_device(store, request, R::DEFERS_DEVICE_READS)?;
     }

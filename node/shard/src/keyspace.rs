@@ -19,10 +19,13 @@ mod sweep;
 pub use feeds::{FeedPosition, FeedsState};
 pub use sweep::Met;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use predis_policy::{
     AccessKind, Entries as _, Eviction, Evictor, Hint, HintError, MissCost, PolicyKind, Pool, Rank,
 };
+use predis_types::Database;
 
 use crate::arena::Place;
 use crate::context::Context;
@@ -38,6 +41,7 @@ use crate::machine::{CacheLines, address_of};
 use crate::prefetch_directory::Publisher;
 use crate::reclaim::Reclaimer;
 use crate::record;
+use crate::request::Request;
 use crate::same::same;
 use crate::shard::{Evicted, KeyFilter};
 use crate::stats::{Counters, Stats};
@@ -120,8 +124,9 @@ impl Keyspace {
     }
 
     /// Returns true if a watched key is known not to have changed since [`Keyspace::watch`] returned `since`.
-    pub(crate) fn is_unchanged(&self, hash: u64, since: u64) -> bool {
-        self.watched.as_ref().is_some_and(|watched| watched.is_unchanged(hash, since))
+    pub(crate) fn is_unchanged(&self, hash: u64, database: Database, since: u64) -> bool {
+        let watched = self.watched.as_ref().filter(|watched| !watched.is_swapped(database, since));
+        watched.is_some_and(|watched| watched.is_unchanged(hash, since))
     }
 
     /// Returns the version of a watched key, which an undo restores.
@@ -177,7 +182,26 @@ impl Keyspace {
     /// Returns the hash of a key.
     #[inline]
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {
-        self.data.hasher.hash(key)
+        self.data.hash(key)
+    }
+
+    /// Returns the key of the entry at a place, as commands and effects have it.
+    #[inline]
+    pub(crate) fn key(&self, at: Place) -> Cow<'_, [u8]> {
+        self.data.key(at)
+    }
+
+    /// Returns true if databases have been swapped, so that a hash which was computed outside the keyspace may be wrong.
+    #[inline(always)]
+    pub(crate) fn is_renumbered(&self) -> bool {
+        !self.data.database_map.is_identity()
+    }
+
+    /// Returns the request with the hash that its first key has in this keyspace.
+    #[inline]
+    pub(crate) fn rehash<'a>(&self, request: &Request<'a>) -> Request<'a> {
+        let first_key = self.is_renumbered().then(|| request.args.get(request.command.keys.first)).flatten();
+        Request { hash: first_key.map_or(request.hash, |key| self.hash(key)), ..*request }
     }
 
     /// Returns the place of `key`, even if the key has expired.
@@ -203,7 +227,7 @@ impl Keyspace {
 
     /// Prefetches the key's index bucket. Returns the key's hash, which can be passed to [`Keyspace::record_lines`].
     pub(crate) fn prefetch(&self, key: &[u8]) -> u64 {
-        let hash = self.data.hasher.hash(key);
+        let hash = self.hash(key);
         self.data.index.prefetch(hash);
         hash
     }
@@ -294,8 +318,8 @@ impl Keyspace {
     pub(crate) fn evict(&mut self, cx: &Context<'_>, class: usize, is_locked: KeyFilter<'_>) -> Evicted {
         match self.evictor.evict(cx.pool, class, cx.tick, &mut self.data) {
             Eviction::Victim(at) => {
-                let (key, cost) = (Bytes::copy_from_slice(self.data.entry(at).key()), self.data.cost_of(at));
-                let hash = self.data.hasher.hash(&key);
+                let (key, cost) = (Bytes::copy_from_slice(&self.key(at)), self.data.cost_of(at));
+                let hash = self.hash(&key);
                 if is_locked(&key) {
                     // The policy has forgotten its victim already.
                     self.adopt(cx, hash, at, cx.tick);
@@ -329,6 +353,7 @@ impl Keyspace {
         let cost = self.used;
         (self.used, self.expiring, self.due_fields, self.databases) = Default::default();
         let mut empty = Data::new(self.data.hasher, (self.data.cost, self.data.declared_sizes));
+        empty.database_map = self.data.database_map;
         empty.tiered = self.tiered().map(Tiered::anew);
         empty.reclaimer = self.data.reclaimer;
         Discarded::new(std::mem::replace(&mut self.data, empty), cost)
@@ -459,7 +484,7 @@ impl Keyspace {
     pub(crate) fn expired_keys(&mut self, now_ms: u64, limit: usize) -> Vec<Vec<u8>> {
         let due = self.data.arena.due(now_ms, limit, |at| has_expired(at, now_ms));
         self.expiring.look_again(self.first_expiry_ms());
-        due.into_iter().map(|at| self.data.entry(at).key().to_vec()).collect()
+        due.into_iter().map(|at| self.key(at).into_owned()).collect()
     }
 
     /// Returns the keyspace's statistics.

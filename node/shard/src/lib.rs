@@ -22,6 +22,7 @@ mod context;
 mod copying;
 mod cost;
 mod data;
+mod database_map;
 mod defragment;
 mod documents;
 mod effect;
@@ -67,6 +68,7 @@ mod watched;
 #[cfg(test)]
 mod tests;
 
+pub use admission::fits_without_eviction;
 pub use bulk::{StoredString, StringSink};
 pub use catalog::{Catalog, FeedTotals, Subscription};
 pub use collection::{Limit, PieceError};
@@ -77,7 +79,7 @@ pub use data::Discarded;
 pub use documents::{DocumentRead, StoredDocument, TooManyFields};
 pub use effect::{DeleteReason, Effect, Effects, Journal, NoJournal, changed_keys};
 pub use estimate::LONG_WORK;
-pub use events::{Event, events};
+pub use events::{Event, destination, events};
 pub use export::{CommandSink, Snapshot, SnapshotError, SnapshotOptions, SnapshotStep};
 pub use hashing::{HashPosition, KeyHasher, POSITION_BITS};
 pub use keyspace::{FeedPosition, FeedsState, Met};

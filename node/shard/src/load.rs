@@ -183,9 +183,9 @@ impl Shard {
             return drop(self.flush(cx, effects));
         }
         self.with_store(cx, effects, |store| {
-            let keys = store.keyspace.places().map(|at| store.entry(at).key());
+            let keys = store.keyspace.places().map(|at| store.keyspace.key(at));
             let keys: Vec<Vec<u8>> =
-                keys.filter(|key| Database::split(key).0 == database).map(Vec::from).collect();
+                keys.filter(|key| Database::split(key).0 == database).map(Cow::into_owned).collect();
             keys.iter().for_each(|key| store.delete(store.key(key)));
         });
     }

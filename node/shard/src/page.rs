@@ -125,8 +125,7 @@ impl Shard {
 
     /// Returns true if a key holds a collection that is too large to be set in one change.
     pub fn exceeds_one_change(&self, tenant: TenantId, key: &[u8]) -> bool {
-        let found = self.tenants.get(tenant).and_then(|keyspace| keyspace.seek(keyspace.hash(key), key));
-        found.is_some_and(|(_, entry)| self.tuning.limits().ensure_copyable(entry).is_err())
+        self.entry(tenant, key).is_some_and(|entry| self.tuning.limits().ensure_copyable(entry).is_err())
     }
 
     fn read_entries(
@@ -139,13 +138,15 @@ impl Shard {
         let away: Vec<Resident> = entries().filter_map(|entry| entry.unfetched()).collect();
         let mut read =
             keyspace.tiered().map(|tiered| tiered.tier.read(&away)).transpose()?.into_iter().flatten();
+        let key_of =
+            |entry: Entry<'_>| Bytes::copy_from_slice(&keyspace.data().database_map.logical_key(entry.key()));
         let mut unread = Vec::new();
         let mut value = |entry: Entry<'_>| match entry.form().kind().zip(entry.table()) {
             Some((kind, table)) if table.cost() > piece_bytes => {
                 let fields = Fields::Table(table);
                 let (piece, left) = fields.piece(fields.all_left(kind.order()), piece_bytes, self.hasher);
                 unread.extend(left.map(|left| Unread {
-                    key: Bytes::copy_from_slice(entry.key()),
+                    key: key_of(entry),
                     kind,
                     left,
                     exceeds_one_value: !self.tuning.limits().legacy(kind).holds(fields),
@@ -156,7 +157,7 @@ impl Shard {
         };
         let ranks = entries().map(|entry| (entry.rank(), entry.miss_cost())).collect();
         let entries = entries().map(|entry| PageEntry {
-            key: Bytes::copy_from_slice(entry.key()),
+            key: key_of(entry),
             value: entry.unfetched().and_then(|_| read.next()).map_or_else(|| value(entry), Value::String),
             expire_at_ms: entry.expire_at_ms(),
         });
@@ -167,7 +168,10 @@ impl Shard {
     /// them make the collection.
     pub fn read_on(&self, tenant: TenantId, unread: &mut Vec<Unread>, piece_bytes: u64) -> Option<Effect> {
         let Unread { key, kind, left, exceeds_one_value } = unread.pop()?;
-        let (_, entry) = self.tenants.get(tenant)?.seek(self.hasher.hash(&key), &key)?;
+        let entry = self.entry(tenant, &key)?;
+        // A conversion leaves every field at its position.
+        let is_converted = kind == Kind::HASH && entry.form().kind() == Some(Kind::EXPIRING_HASH);
+        let kind = if is_converted { Kind::EXPIRING_HASH } else { kind };
         let (piece, left) = entry.fields(kind).ok()?.piece(left, piece_bytes, self.hasher);
         unread.extend(left.map(|left| Unread { key: key.clone(), kind, left, exceeds_one_value }));
         Some(Effect::Edit { key, kind, fields: piece.into() })

@@ -14,6 +14,7 @@ use crate::context::{Context, Source};
 use crate::cost::Cost;
 use crate::data::{Discarded, Tiered};
 use crate::effect::{DeleteReason, Effect, Effects, Journal, NoJournal};
+use crate::entry::Entry;
 use crate::execute;
 use crate::expiring::NEVER;
 use crate::hashing::{HashPosition, KeyHasher};
@@ -135,7 +136,9 @@ impl Shard {
 
     /// Returns what the device's own table holds of the tenant's keys.
     pub fn listing(&self, tenant: TenantId) -> Listing {
-        let tiered = self.tenants.get(tenant).and_then(Keyspace::tiered);
+        // The device's table has physical keys, so it is not searched while databases are swapped.
+        let keyspace = self.tenants.get(tenant).filter(|keyspace| !keyspace.is_renumbered());
+        let tiered = keyspace.and_then(Keyspace::tiered);
         let (space, listed, removals) =
             tiered.map_or((0, 0, 0), |tiered| (tiered.space.number, tiered.listed, tiered.removals));
         Listing { space, is_complete: listed == self.len(tenant), removals }
@@ -157,9 +160,16 @@ impl Shard {
         self.time.ms()
     }
 
-    /// Returns the position of `key` in hash order.
-    pub fn position(&self, key: &[u8]) -> HashPosition {
-        HashPosition::of_hash(self.hasher.hash(key))
+    /// Returns the position of a tenant's key in hash order.
+    pub fn position(&self, tenant: TenantId, key: &[u8]) -> HashPosition {
+        let keyspace = self.tenants.get(tenant);
+        HashPosition::of_hash(keyspace.map_or_else(|| self.hasher.hash(key), |keyspace| keyspace.hash(key)))
+    }
+
+    /// Returns the entry of a tenant's key, even if the key has expired.
+    pub(crate) fn entry(&self, tenant: TenantId, key: &[u8]) -> Option<Entry<'_>> {
+        let keyspace = self.tenants.get(tenant)?;
+        keyspace.find(keyspace.hash(key), key).map(|at| keyspace.entry(at))
     }
 
     /// Returns true if [`Shard::execute`] implements `command`. All other commands concern the node or several
@@ -281,8 +291,8 @@ impl Shard {
     /// Applies a replicated effect. `cx.now_ms` is the time at which the primary produced the effect. For an
     /// [`Effect::Set`] of a large string, `owned` may hold the value, which is then shared instead of copied.
     pub fn apply(&mut self, cx: &Context<'_>, effect: &Effect<&[u8]>, owned: Option<&Bytes>) {
-        let hash = effect.key().map_or(0, |key| self.hasher.hash(key));
         self.with_store(&Context { source: Source::Copy, ..*cx }, &mut Effects::new(), |store| {
+            let hash = effect.key().map_or(0, |key| store.keyspace.hash(key));
             // The primary has counted the expiry or eviction, so a sum over all nodes must not get it again.
             let counters = store.keyspace.counters;
             store.keyspace.apply(&store.cx, hash, effect, owned);
@@ -292,8 +302,8 @@ impl Shard {
 
     /// Gives a key the miss cost that it has on the primary, or in a trace. Does nothing if the key does not exist.
     pub fn set_miss_cost(&mut self, cx: &Context<'_>, key: &[u8], cost: MissCost) {
-        let hash = self.hasher.hash(key);
         self.with_store(cx, &mut Effects::new(), |store| {
+            let hash = store.keyspace.hash(key);
             if let Some(at) = store.keyspace.locate(hash, key) {
                 store.keyspace.set_miss_cost(&store.cx, hash, at, cost);
             }
@@ -340,25 +350,21 @@ impl Shard {
         self.with_store(cx, &mut Effects::new(), |store| store.keyspace.republish());
     }
 
-    /// Removes up to `limit` of the tenant's expired keys and returns how many were removed. Also removes expired hash
-    /// fields. Keys that `is_locked` accepts are left as they are.
+    /// Removes up to `limit` of the tenant's expired keys and returns them. Also removes expired hash fields. Keys
+    /// that `is_locked` accepts are left as they are.
     pub fn expire(
         &mut self,
         cx: &Context<'_>,
         limit: usize,
         is_locked: KeyFilter<'_>,
         effects: &mut dyn Journal,
-    ) -> usize {
+    ) -> Vec<Vec<u8>> {
         self.with_store(cx, effects, |store| {
             crate::types::field_expiry::remove_due(store, limit, is_locked);
             let mut due = store.keyspace.expired_keys(store.cx.now_ms, limit);
             due.retain(|key| !is_locked(key));
-            let removed = due.len();
-            for key in due {
-                let key = store.key(&key);
-                store.remove(key, DeleteReason::Expired);
-            }
-            removed
+            due.iter().for_each(|key| store.remove(store.key(key), DeleteReason::Expired));
+            due
         })
     }
 
@@ -429,6 +435,10 @@ impl Shard {
             if discarded.keys() > 0 {
                 store.effects.record(&Effect::Flush, None);
             }
+            // Swapping empty databases back changes nothing for clients, and spares later commands the translation of their keys.
+            for pair in store.keyspace.data().database_map.swaps().into_iter().rev() {
+                store.commit(0, Effect::Swap(pair), None);
+            }
             discarded
         })
     }
@@ -443,7 +453,7 @@ impl Shard {
 
     /// Returns true if the tenant has `key`, even if the key has expired and has not been removed yet.
     pub fn contains_key(&self, tenant: TenantId, key: &[u8]) -> bool {
-        self.tenants.get(tenant).is_some_and(|keyspace| keyspace.find(keyspace.hash(key), key).is_some())
+        self.entry(tenant, key).is_some()
     }
 
     /// Moves the tenant's entries from `old_pool` to the policy and budget of `cx.pool`. If the policy changes, recency

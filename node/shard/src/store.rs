@@ -85,7 +85,7 @@ impl Store<'_> {
         if self.frozen {
             return false;
         }
-        let bytes = self.entry(at).key().to_vec();
+        let bytes = self.keyspace.key(at).into_owned();
         let key = self.key(&bytes);
         self.remove(key, DeleteReason::Expired);
         false

@@ -28,7 +28,7 @@ pub struct Resident {
 /// What the device's own table holds of a keyspace at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listing {
-    /// The keyspace's [`Space::number`], or 0 if there is no keyspace.
+    /// The keyspace's [`Space::number`], or 0 if the table must not be searched.
     pub space: u32,
     /// Whether every key is [listed](Tier::is_listed), so that a key that the table lacks does not exist.
     pub is_complete: bool,

@@ -36,8 +36,8 @@ impl Tuning {
     /// The first version of the cluster metadata in which a collection may be larger than one change.
     pub const LARGE_COLLECTIONS_VERSION: u32 = 7;
 
-    /// The first version of the cluster metadata whose members can apply an [`Effect::Rename`](crate::Effect::Rename).
-    pub const RENAME_VERSION: u32 = 9;
+    /// The first version of the cluster metadata whose members can apply effects that are not [absolute](crate::Effect::is_absolute).
+    pub const RELATIVE_EFFECTS_VERSION: u32 = 9;
 
     /// Creates the default settings, with all limits on collections derived from `base_limit`. Tests use a small one.
     pub fn with_base_limit(base_limit: Limit) -> Tuning {
@@ -63,9 +63,9 @@ impl Tuning {
         self.metadata_version.store(version, Relaxed);
     }
 
-    /// Returns true if every member of the cluster can apply a rename.
-    pub(crate) fn allows_renames(&self) -> bool {
-        self.metadata_version.load(Relaxed) >= Tuning::RENAME_VERSION
+    /// Returns true if every member of the cluster can apply renames, conversions and swaps.
+    pub(crate) fn allows_relative_effects(&self) -> bool {
+        self.metadata_version.load(Relaxed) >= Tuning::RELATIVE_EFFECTS_VERSION
     }
 
     /// Rejects a type that a member of the cluster does not know.

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use predis_policy::MissCost;
-use predis_types::packed::{self, Unpack};
+use predis_types::packed::Unpack;
 
 use crate::arena::Place;
 use crate::collection::{Fields, Table};
@@ -19,7 +19,7 @@ use crate::reclaim::{self, Reclaimer};
 use crate::request::Key;
 use crate::shard::Shard;
 use crate::store::Store;
-use crate::types::Kind;
+use crate::types::{Kind, field_expiry};
 
 /// A large collection is restored in pieces of about this size, because one change may not be able to hold it.
 const PIECE_BYTES: usize = 1 << 20;
@@ -126,7 +126,10 @@ impl UndoLog {
         hash: u64,
         effect: &Effect<&[u8]>,
     ) {
-        self.save_key(keyspace, cx, hash, effect);
+        // A conversion changes no field, so the hash may stay converted.
+        if !matches!(effect, Effect::Convert { .. }) {
+            self.save_key(keyspace, cx, hash, effect);
+        }
         if let Effect::Rename { from, to } = *effect {
             self.save_source(keyspace, from, to);
         }
@@ -177,7 +180,7 @@ impl UndoLog {
                     .map(|saved| &mut saved.parts.entry((*bytes).into()).or_default().fields);
                 for (name, _) in Unpack(fields) {
                     if saved.as_mut().is_none_or(|names| names.insert(name.into())) {
-                        packed::put((name, old.get(name)), &mut self.buffer);
+                        old.put((name, old.get(name)), &mut self.buffer);
                     }
                 }
                 if self.buffer.len() == start {
@@ -254,10 +257,10 @@ impl UndoLog {
     /// Adds the records that remove a key, and then give it these fields piece by piece.
     fn push_collection(&mut self, record: Record, kind: Kind, fields: Fields<'_>) {
         let mut start = self.buffer.len();
-        let mut fields = fields.iter().peekable();
-        while let Some((name, value)) = fields.next() {
-            packed::put((name, Some(value)), &mut self.buffer);
-            if self.buffer.len() - start >= PIECE_BYTES || fields.peek().is_none() {
+        let mut pairs = fields.iter().peekable();
+        while let Some((name, value)) = pairs.next() {
+            fields.put((name, Some(value)), &mut self.buffer);
+            if self.buffer.len() - start >= PIECE_BYTES || pairs.peek().is_none() {
                 let before = Before::Fields(kind, start..self.buffer.len());
                 self.records.push(Record { key: record.key.clone(), before, ..record });
                 start = self.buffer.len();
@@ -303,6 +306,13 @@ impl UndoLog {
                     store.write(key, offset, &self.buffer[bytes.clone()]);
                 }
                 bytes.len() + truncate(store, key, len, expire_at_ms)
+            }
+            Before::Fields(Kind::HASH, fields)
+                if found.is_some_and(|at| store.entry(at).form().kind() == Some(Kind::EXPIRING_HASH)) =>
+            {
+                let edit = field_expiry::convert(Unpack(&self.buffer[fields]));
+                store.commit_edit(key, Kind::EXPIRING_HASH, &edit);
+                edit.len()
             }
             Before::Fields(kind, fields) => {
                 store.commit_edit(key, kind, &self.buffer[fields.clone()]);

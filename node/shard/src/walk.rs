@@ -8,6 +8,7 @@ use predis_types::{Database, Slot, TenantId, key_slot};
 use crate::arena::Place;
 use crate::commands::scan::{ScanOptions, key_matches};
 use crate::hashing::HashPosition;
+use crate::keyspace::Keyspace;
 use crate::store::Store;
 use crate::{Context, Discarded, Effect, Journal, Shard};
 
@@ -17,7 +18,7 @@ const STRIDE: usize = 1024;
 /// How many keys a walk takes at a time if it needs only a few.
 const MIN_STRIDE: usize = 16;
 
-/// What the keys of a tenant may take whose databases are swapped: all are written anew in one step.
+/// The most that a tenant's keys may take if SWAPDB has to rewrite them, which it does in one change.
 const SWAPPED_BYTES: u64 = 16 << 20;
 
 /// One step of a SCAN.
@@ -37,7 +38,8 @@ fn key_at(
     accept: impl Fn(&[u8]) -> bool,
 ) -> Option<Bytes> {
     let (found, key) = Database::split(store.entry(at).key());
-    (found == database && accept(key)).then(|| Bytes::copy_from_slice(key)).filter(|_| store.check_live(at))
+    let is_wanted = found == store.keyspace.physical(database) && accept(key);
+    is_wanted.then(|| Bytes::copy_from_slice(key)).filter(|_| store.check_live(at))
 }
 
 /// Up to `limit` such keys from a position on.
@@ -147,8 +149,26 @@ impl Shard {
         if pair[0] == pair[1] || pair.iter().all(|database| self.len_of(cx.tenant, *database) == 0) {
             return Ok(());
         }
+        let can_swap = self.tenants.get(cx.tenant).is_some_and(Keyspace::can_swap_databases);
+        if can_swap && self.tuning.allows_relative_effects() {
+            self.with_store_at(cx, now_ms, (effects, false), |store| {
+                store.commit(0, Effect::Swap(pair), None)
+            });
+            return Ok(());
+        }
+        self.rewrite_databases(cx, now_ms, pair, effects)
+    }
+
+    /// Swaps two databases with absolute effects, by deleting their keys and setting them again.
+    fn rewrite_databases(
+        &mut self,
+        cx: &Context<'_>,
+        now_ms: u64,
+        pair: [Database; 2],
+        effects: &mut dyn Journal,
+    ) -> Result<(), &'static str> {
         if self.stats(cx.tenant).cost > SWAPPED_BYTES {
-            return Err("SWAPDB rewrites every key, so the tenant's keys may take at most 16 MiB");
+            return Err("SWAPDB is limited to 16 MiB of keys until all nodes are upgraded");
         }
         let mut entries = self
             .iterate(cx.tenant, HashPosition::START, usize::MAX, u64::MAX)
@@ -160,9 +180,8 @@ impl Shard {
             });
             entries.iter().for_each(|entry| store.delete(store.key(&entry.key)));
             for entry in &entries {
-                let (from, name) = Database::split(&entry.key);
-                let (key, value) =
-                    (&*pair[usize::from(from == pair[0])].stored(name), entry.value.map(|bytes| &bytes[..]));
+                let key = &*Database::renumber(&entry.key, |database| database.swapped(pair));
+                let value = entry.value.map(|bytes| &bytes[..]);
                 store.commit(
                     store.key(key).hash,
                     Effect::Set { key, value, expire_at_ms: entry.expire_at_ms },
@@ -200,7 +219,7 @@ impl Shard {
     pub fn count_keys_in_slot(&self, tenant: TenantId, database: Database, slot: Slot) -> usize {
         let Some(keyspace) = self.tenants.get(tenant) else { return 0 };
         let keys = keyspace.places().map(|at| Database::split(keyspace.entry(at).key()));
-        keys.filter(|(found, key)| *found == database && key_slot(key) == slot).count()
+        keys.filter(|(found, key)| *found == keyspace.physical(database) && key_slot(key) == slot).count()
     }
 
     /// CLUSTER GETKEYSINSLOT: up to `limit` keys. Takes time as [`Shard::count_keys_in_slot`].

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::mem;
 
+use predis_types::Database;
+
 use crate::context::Context;
 use crate::effect::Journal;
 use crate::shard::Shard;
@@ -20,6 +22,8 @@ pub(crate) struct Watched {
     last: u64,
     young: BTreeMap<u64, u64>,
     old: BTreeMap<u64, u64>,
+    /// The number of each database's last swap, which counts as a change of all its keys.
+    swaps: [u64; Database::COUNT],
 }
 
 impl Watched {
@@ -59,6 +63,17 @@ impl Watched {
         }
     }
 
+    /// Records that two databases have been swapped.
+    pub(crate) fn swapped(&mut self, pair: [Database; 2]) {
+        self.last += 1;
+        pair.iter().for_each(|database| self.swaps[usize::from(database.number())] = self.last);
+    }
+
+    /// Returns true if a database has been swapped since [`Watched::watch`] returned `since`.
+    pub(crate) fn is_swapped(&self, database: Database, since: u64) -> bool {
+        self.swaps[usize::from(database.number())] > since
+    }
+
     /// All keys that are there go.
     pub(crate) fn flushed(&mut self, is_there: impl Fn(u64) -> bool) {
         self.last += 1;
@@ -95,7 +110,7 @@ impl Shard {
         self.with_store(cx, effects, |store| {
             let key = store.key(key);
             store.lookup(key);
-            store.keyspace.is_unchanged(key.hash, since)
+            store.keyspace.is_unchanged(key.hash, Database::split(key.bytes).0, since)
         })
     }
 }

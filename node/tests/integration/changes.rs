@@ -55,6 +55,11 @@ fn all_effects() -> Vec<(Effect<&'static [u8]>, Kind)> {
             Effect::Rename { from: key, to: b"" },
             Kind::Rename(wire::Rename { from: name.clone(), to: Bytes::new() }),
         ),
+        (Effect::Convert { key }, Kind::Convert(wire::Convert { key: name.clone() })),
+        (
+            Effect::Swap([15, 0].map(|number| predis_types::Database::new(number).unwrap())),
+            Kind::Swap(wire::Swap { first: 15, second: 0 }),
+        ),
         (Effect::Flush, Kind::Flush(wire::Flush {})),
     ]
 }

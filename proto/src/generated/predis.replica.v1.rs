@@ -258,7 +258,7 @@ pub struct MissCost {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Effect {
-    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "effect::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: ::core::option::Option<effect::Kind>,
 }
 /// Nested message and enum types in `Effect`.
@@ -279,6 +279,10 @@ pub mod effect {
         Edit(super::Edit),
         #[prost(message, tag = "7")]
         Rename(super::Rename),
+        #[prost(message, tag = "8")]
+        Convert(super::Convert),
+        #[prost(message, tag = "9")]
+        Swap(super::Swap),
     }
 }
 /// Sets a key to a value.
@@ -342,6 +346,20 @@ pub struct Rename {
     pub from: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub to: ::prost::bytes::Bytes,
+}
+/// Converts a plain hash into one whose fields can expire. It is sent from metadata version 9 on, and is never part of a backup.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Convert {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// Exchanges the keys of two databases. It is sent from metadata version 9 on, and is never part of a backup.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Swap {
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    #[prost(uint32, tag = "2")]
+    pub second: u32,
 }
 /// Deletes all of the tenant's keys in the partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -33,6 +33,27 @@ impl Database {
         self.0
     }
 
+    /// Returns all databases, in ascending order.
+    pub fn all() -> impl Iterator<Item = Database> {
+        (0..Database::COUNT as u8).map(Database)
+    }
+
+    /// Returns the database that has this one's keys after `pair` has been swapped.
+    pub fn swapped(self, [first, second]: [Database; 2]) -> Database {
+        match self {
+            database if database == first => second,
+            database if database == second => first,
+            database => database,
+        }
+    }
+
+    /// Returns the stored key that has the same name as `stored`, in the database to which `map` sends its own.
+    pub fn renumber(stored: &[u8], map: impl FnOnce(Database) -> Database) -> Cow<'_, [u8]> {
+        let (old, key) = Database::split(stored);
+        let new = map(old);
+        if new == old { stored.into() } else { new.stored(key) }
+    }
+
     fn prefix(self) -> [u8; PREFIX_BYTES] {
         let [a, b, c, d, e] = MAGIC;
         let [high, low] = crc16(&[a, b, c, d, e, self.0]).to_be_bytes();
@@ -66,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_key_has_one_slot_in_all_databases() {
-        for database in (0..).map_while(Database::new) {
+        for database in Database::all() {
             for key in [&b""[..], b"key", b"a{tag}b", b"a}b", b"{}x"] {
                 let stored = database.stored(key);
                 assert_eq!((Database::split(&stored), key_slot(&stored)), ((database, key), key_slot(key)));

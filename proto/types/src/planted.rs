@@ -154,11 +154,13 @@ pub enum Bug {
     RestoreIgnoresFailover,
     /// A search does not wait for its index to take in earlier writes.
     SearchIgnoresBacklog,
+    /// A full sync forgets a key that has been renamed to where its cursor has passed.
+    RenameNotFollowed,
 }
 
 impl Bug {
     /// Every bug that can be planted.
-    pub const ALL: [Bug; 74] = [
+    pub const ALL: [Bug; 75] = [
         Bug::VoteNotPersisted,
         Bug::AckBeforeSync,
         Bug::SyncErrorIgnored,
@@ -233,6 +235,7 @@ impl Bug {
         Bug::RollbackWithoutOldGroup,
         Bug::RestoreIgnoresFailover,
         Bug::SearchIgnoresBacklog,
+        Bug::RenameNotFollowed,
     ];
 }
 

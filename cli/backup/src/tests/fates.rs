@@ -34,7 +34,9 @@ fn apply(model: &mut Model, tenant: u32, kind: &Kind) {
         }
         Kind::Delete(delete) => drop(model.remove(&(tenant, delete.key))),
         Kind::Flush(_) => model.retain(|(of, _), _| *of != tenant),
-        Kind::Rename(_) => unreachable!("a backup has no renames"),
+        Kind::Rename(_) | Kind::Convert(_) | Kind::Swap(_) => {
+            unreachable!("a backup has no relative effects")
+        }
     }
 }
 

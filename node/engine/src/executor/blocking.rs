@@ -9,9 +9,9 @@ use super::{
     operation::Operation,
     request::borrowed,
 };
-use crate::partitions::{Caller, LockScope, Partition, Waiter};
+use crate::partitions::{BlockingKeys, Caller, LockScope, Partition, Waiter};
 use bytes::Bytes;
-use predis_resp::{CommandSpec, Group, Reply};
+use predis_resp::{Group, Reply};
 use predis_types::{Epoch, PartitionId, TenantId};
 use smallvec::SmallVec;
 use std::{pin::pin, time::Duration};
@@ -157,9 +157,15 @@ impl Executor {
         Ok(())
     }
 
-    /// Returns the number of keys on which a tenant's clients are blocked, counting only commands that `filter` accepts.
-    pub fn blocking_keys(&self, tenant: TenantId, filter: fn(&CommandSpec) -> bool) -> usize {
-        self.partitions.all().iter().map(|partition| partition.lock().waiters.key_count(tenant, filter)).sum()
+    /// Returns the number of keys on which a tenant's clients are blocked.
+    pub fn blocking_keys(&self, tenant: TenantId) -> BlockingKeys {
+        let mut sum = BlockingKeys::default();
+        for partition in self.partitions.all() {
+            let keys = partition.lock().waiters.blocking_keys(tenant);
+            sum.total += keys.total;
+            sum.with_group_readers += keys.with_group_readers;
+        }
+        sum
     }
 
     /// Resolves when the node has lost its lease, or when `retry_after` has passed.

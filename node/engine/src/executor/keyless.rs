@@ -77,6 +77,7 @@ impl Operation<'_> {
                     [(first, "invalid first DB index"), (second, "invalid second DB index")].map(
                         |(number, message)| {
                             parse_integer(number)
+                                .filter(|number| i32::try_from(*number).is_ok())
                                 .ok_or(message)
                                 .and(self.executor.database(number))
                                 .map_err(to_error)

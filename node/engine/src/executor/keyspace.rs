@@ -206,7 +206,10 @@ impl KeyspaceCommand {
         let effects = &mut *operation.effects;
         let reply = match self {
             KeyspaceCommand::FlushDatabase => {
-                return Ok((KeyspaceReply::Done, shard.flush_database(cx, database, effects)));
+                let discarded = shard.flush_database(cx, database, effects);
+                // Beside other databases the keys are deleted one by one, but a flush has no events in Redis.
+                effects.skip_notifications();
+                return Ok((KeyspaceReply::Done, discarded));
             }
             KeyspaceCommand::Flush => return Ok((KeyspaceReply::Done, Some(shard.flush(cx, effects)))),
             KeyspaceCommand::Len => KeyspaceReply::Count(shard.len_of(cx.tenant, database) as u64),

@@ -9,7 +9,9 @@ use crate::{
 };
 use bytes::Bytes;
 use predis_resp::{CommandId, Flag, Group, Reply};
-use predis_shard::{Context, Event, Kind, LONG_WORK, Request, Shard, ensure_patterns_in_slot, events};
+use predis_shard::{
+    Context, Event, Kind, LONG_WORK, Request, Shard, destination, ensure_patterns_in_slot, events,
+};
 use predis_types::{Database, Epoch, PartitionId};
 use std::{
     borrow::Cow,
@@ -58,7 +60,9 @@ impl Operation<'_> {
 
     /// Returns about how many elements a command will visit in a database.
     pub(super) fn estimate(&self, database: Database, request: &Request<'_>) -> usize {
-        self.executor.in_database(database, request, |request| self.shard.estimate(self.cx.tenant, request))
+        self.executor.in_database(database, request, |request| {
+            self.shard.estimate(self.cx.tenant, request, self.effects)
+        })
     }
 
     /// Returns true if the tenant's memory budget allows the command. Reads are always allowed.
@@ -167,25 +171,24 @@ impl Operation<'_> {
                 self.shard.lacking_consumer(tenant, request).into_iter().collect();
             let with_new_consumer =
                 without_consumer_before.into_iter().filter(|key| !without_consumer.contains(key));
-            absent.retain(|key| is_read || self.shard.contains_key(tenant, key));
+            let mut created = BTreeSet::new();
+            absent.retain(|key| is_read || self.shard.contains_key(tenant, key) && created.insert(*key));
             let (class, name) = if is_read { (b'm', "keymiss") } else { (b'n', "new") };
 
             let on_behalf_of = self.effects.on_behalf_of;
             self.effects.notify(sink, tenant, |effects| {
-                let changes = events(Some(request), effects);
-                // The destination of a rename is new even if it replaces a key, and that of MOVE is not among the arguments.
-                let renamed = changes.iter().find(|event| matches!(event.name, "rename_to" | "move_to"));
-                let renamed = renamed.map(|event| event.key).filter(|key| !absent.contains(key));
+                // A destination is new even if it replaces a key, and one in another database is not among the arguments.
+                let replaced = destination(request, effects).filter(|key| !absent.contains(key));
                 let mut notifications: Vec<Event<'_>> = absent
                     .into_iter()
-                    .chain(renamed)
+                    .chain(replaced)
                     .map(|key| Event { class, name, key })
                     .chain(with_new_consumer.map(|key| Event {
                         class: b't',
                         name: "xgroup-createconsumer",
                         key,
                     }))
-                    .chain(changes)
+                    .chain(events(Some(request), effects))
                     .collect();
                 if let Some(command) = on_behalf_of {
                     notifications.iter_mut().for_each(|event| event.attribute_to(command));
@@ -211,7 +214,7 @@ impl Operation<'_> {
         let mut seen = 0;
         while let changed @ [_, ..] = self.effects.recorded_from(seen) {
             seen += changed.len();
-            // A flush concerns every key that a client is blocked on.
+            // A flush or a swap concerns every key that a client is blocked on.
             let mut keys =
                 predis_shard::changed_keys(changed).unwrap_or_else(|| self.waiters.keys(self.cx.tenant));
             keys.dedup();

@@ -17,7 +17,7 @@ use crate::partitions::{Caller, LockScope, LockTarget, LongScript};
 use bytes::Bytes;
 use predis_resp::{CommandId, CommandSpec, Flag, Protocol, Reply};
 use predis_script::Program;
-use predis_shard::{LONG_WORK, Request, Shard};
+use predis_shard::{LONG_WORK, Request, Shard, fits_without_eviction};
 use predis_types::{
     Epoch, PartitionId, mix64,
     planted::{self, Bug},
@@ -139,6 +139,14 @@ impl Executor {
             self.partitions.read_only_reason(&caller).filter(|_| spec.flags.contains(Flag::Write))
         {
             return Some(Rejection::ReadOnly(reason));
+        }
+        // Most commands pass without a look at the partition.
+        let request = Request { command: spec, args, owned: &[], hash: 0 };
+        let tenants = self.memory.tenants.load();
+        if tenants.pool(caller.tenant).is_some_and(|pool| fits_without_eviction(pool, &request))
+            && !self.is_busy(id)
+        {
+            return None;
         }
         let mut batch = self.batch(caller, now_us);
         let admits =

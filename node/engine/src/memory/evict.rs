@@ -6,10 +6,9 @@
 
 use super::Memory;
 use crate::{
-    partitions::{KeptLock, LockedPartition, Timestamp, WaitQueue},
+    partitions::{KeptLock, LockedPartition, Timestamp},
     replication::ChangeOrigin,
 };
-use bytes::Bytes;
 use predis_policy::Pool;
 use predis_shard::Evicted;
 use predis_types::{
@@ -238,10 +237,8 @@ impl Memory {
                     Evicted::Key { .. } => locks.kept_victims = 0,
                     Evicted::Again | Evicted::Empty => {}
                 }
-                if let Evicted::Key { key, .. } = &evicted
-                    && !waiters.is_empty()
-                {
-                    waiters.clear_queue(tenant, WaitQueue::GroupReaders, &Bytes::copy_from_slice(key));
+                if let Evicted::Key { key, .. } = &evicted {
+                    waiters.clear_readers_of_removed(tenant, key);
                 }
                 if locks.kept_victims > MAX_KEPT_VICTIMS && evicted == Evicted::Locked {
                     skip_for_now(skipped_by_eviction);

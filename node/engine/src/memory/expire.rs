@@ -133,8 +133,9 @@ impl Memory {
             let mut effects = self.replication.new_effect_buffer(replica);
             let (shard, cx) = replica.shard_and_context(tenant, pool, now, rng);
             let is_locked = |key: &[u8]| locks.protects(tenant, key, now.mono_us);
-            outcome.removed += shard.expire(&cx, limit, &is_locked, &mut effects);
-            waiters.clear_orphaned_readers(tenant, |key| shard.contains_key(tenant, key));
+            let expired = shard.expire(&cx, limit, &is_locked, &mut effects);
+            outcome.removed += expired.len();
+            expired.iter().for_each(|key| waiters.clear_readers_of_removed(tenant, key));
             if let Some(next_ms) = shard.next_expiry_ms(tenant) {
                 outcome.record_due(next_ms);
                 step.keyspaces_behind += usize::from(next_ms < now.steady.steady_ms);

@@ -2,7 +2,7 @@
 //!
 //! The buffer is part of the replica's replication state and is dropped with that state. It does not interpret the changes.
 
-use predis_changes::{Changes, EncodedChange};
+use predis_changes::Changes;
 use predis_replica::EntryStore;
 
 /// Who reads a partition, which determines when the captured changes are consumed.
@@ -55,16 +55,8 @@ impl ChangeCapture {
         }
     }
 
-    /// Appends a change. If the change exceeds the limit, the buffer discards all changes and ignores further ones, because
-    /// an incomplete list is useless to the reader.
-    pub(crate) fn add(&mut self, change: &EncodedChange<'_>) {
-        if !self.overflowed {
-            self.changes.push(change);
-            self.enforce_limit();
-        }
-    }
-
-    /// Like [`ChangeCapture::add`], for several changes.
+    /// Appends changes. If they exceed the limit, the buffer discards all changes and ignores further ones, because an incomplete
+    /// list is useless to the reader.
     pub(crate) fn extend(&mut self, changes: &Changes) {
         if !self.overflowed {
             self.changes.append(changes, 0);
@@ -122,29 +114,33 @@ mod tests {
     use predis_shard::{Effect, Value};
     use predis_types::TenantId;
 
+    fn change_of(draft: &ChangeEncoder) -> Changes {
+        let mut changes = Changes::default();
+        changes.push(&draft.as_change(TenantId(1), 0));
+        changes
+    }
+
     #[test]
     fn overflow_discards_all_changes() {
-        let draft = ChangeEncoder::default();
-        let change = draft.as_change(TenantId(1), 0);
+        let change = change_of(&ChangeEncoder::default());
         // Each change takes four bytes: two of content and two for its length.
         let mut capture = ChangeCapture::new(ReaderKind::StreamedBackup, 8);
-        capture.add(&change);
-        capture.add(&change);
+        capture.extend(&change);
+        capture.extend(&change);
         assert!(!capture.has_overflowed());
         assert_eq!(capture.changes.len(), 2);
-        capture.add(&change);
+        capture.extend(&change);
         assert_eq!(capture.backpressure_bytes(), 0, "a failed read must not delay writers");
         assert!(capture.has_overflowed() && capture.into_changes().is_empty());
     }
 
     #[test]
     fn changes_are_pending_until_the_reader_has_consumed_them() {
-        let draft = ChangeEncoder::default();
-        let change = draft.as_change(TenantId(1), 0);
+        let change = change_of(&ChangeEncoder::default());
         let mut capture = ChangeCapture::new(ReaderKind::Snapshot, 8);
         let mut held = Changes::default();
         for _ in 0..100 {
-            capture.add(&change);
+            capture.extend(&change);
             capture.refill(&mut held);
             assert_eq!(capture.backpressure_bytes(), 4);
             assert_eq!(held.take(usize::MAX).len(), 1);
@@ -161,10 +157,10 @@ mod tests {
         draft
             .add(&Effect::Set { key: &b"k"[..], value: Value::String(&value[..]), expire_at_ms: None }, None);
         let mut capture = ChangeCapture::new(ReaderKind::BufferedBackup, 1_000);
-        capture.add(&draft.as_change(TenantId(1), 0));
+        capture.extend(&change_of(&draft));
         assert!(!capture.has_overflowed());
         assert_eq!(capture.backpressure_bytes(), 0, "delaying writers cannot help this reader");
-        capture.add(&draft.as_change(TenantId(1), 0));
+        capture.extend(&change_of(&draft));
         assert!(capture.has_overflowed());
     }
 }

@@ -275,9 +275,15 @@ impl LocalReplica {
         self.log.as_ref()?.synced()
     }
 
-    /// Tells the full syncs and the log's snapshot of the renames in the change that the shard has applied last.
+    /// Returns true if a full sync or the log's snapshot may be reading the shard.
+    pub(crate) fn has_pagers(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.snapshot.is_some())
+            || self.as_primary().is_some_and(|primary| !primary.pagers.is_empty())
+    }
+
+    /// Tells the full syncs and the log's snapshot of the relative effects in the change that the shard has applied last.
     #[cold]
-    pub(crate) fn follow_renames(&mut self, change: &Change<'_>) {
+    pub(crate) fn follow_relative_effects(&mut self, change: &Change<'_>) {
         if let Some(pager) = self.log.as_mut().and_then(|log| log.snapshot.as_mut()) {
             pager.follow(&self.shard, change);
         }
@@ -288,11 +294,11 @@ impl LocalReplica {
     }
 
     /// Passes the changes that the shard has applied last to the backup and the snapshot that are reading it.
-    pub(crate) fn capture(&mut self, changes: &Changes, has_renames: bool) {
+    pub(crate) fn capture(&mut self, changes: &Changes, has_relative_effects: bool) {
         if self.captures_mut().is_empty() {
             return;
         }
-        let rewritten = has_renames.then(|| absolute(changes, &self.shard));
+        let rewritten = has_relative_effects.then(|| absolute(changes, &self.shard));
         for capture in self.captures_mut() {
             match &rewritten {
                 None => capture.extend(changes),

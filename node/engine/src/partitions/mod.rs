@@ -45,4 +45,5 @@ pub(super) use partition::{LockedPartition, Partition, PartitionGuard};
 pub(super) use table::NodeEnvironment;
 pub(super) use throttle::WriteThrottle;
 pub(super) use timestamp::Timestamp;
+pub use waiters::BlockingKeys;
 pub(super) use waiters::{WaitQueue, Waiter, Waiters};

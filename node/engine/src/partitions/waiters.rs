@@ -60,12 +60,23 @@ impl Waiter {
     }
 }
 
+/// The numbers of distinct keys that clients are blocked on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlockingKeys {
+    /// All such keys.
+    pub total: usize,
+    /// Those that have a blocked XREADGROUP.
+    pub with_group_readers: usize,
+}
+
 /// The blocked commands of one partition.
 #[derive(Default)]
 pub(crate) struct Waiters {
     /// The waiters are boxed, because most partitions have fewer than a node of the tree has room for.
     by_id: BTreeMap<u64, Box<Waiter>>,
     by_key: BTreeSet<IndexEntry>,
+    /// A tenant keeps its entry, so that blocking again allocates nothing.
+    key_counts: BTreeMap<TenantId, BlockingKeys>,
     last_id: u64,
 }
 
@@ -77,7 +88,10 @@ impl Waiters {
     /// Adds a waiter and returns its ID. IDs increase and are never reused.
     pub(crate) fn add(&mut self, waiter: Waiter) -> u64 {
         self.last_id += 1;
-        self.by_key.extend(waiter.index_entries(self.last_id));
+        for entry in waiter.index_entries(self.last_id) {
+            self.count_key(&entry, |count| count + 1);
+            self.by_key.insert(entry);
+        }
         self.by_id.insert(self.last_id, Box::new(waiter));
         self.last_id
     }
@@ -85,9 +99,27 @@ impl Waiters {
     pub(crate) fn remove(&mut self, id: u64) -> Option<Waiter> {
         let waiter = self.by_id.remove(&id)?;
         for entry in waiter.index_entries(id) {
-            self.by_key.remove(&entry);
+            if self.by_key.remove(&entry) {
+                self.count_key(&entry, |count| count - 1);
+            }
         }
         Some(*waiter)
+    }
+
+    /// Applies `change` to the counts that depend on `entry` alone, which must not be in the index.
+    fn count_key(&mut self, entry: &IndexEntry, change: fn(usize) -> usize) {
+        let is_waited_for = |queue| self.next_id(entry.tenant, queue, &entry.key, 0).is_some();
+        if is_waited_for(entry.queue) {
+            return;
+        }
+        let is_only = !WaitQueue::ALL.into_iter().any(|queue| queue != entry.queue && is_waited_for(queue));
+        let counts = self.key_counts.entry(entry.tenant).or_default();
+        if is_only {
+            counts.total = change(counts.total);
+        }
+        if entry.queue == WaitQueue::GroupReaders {
+            counts.with_group_readers = change(counts.with_group_readers);
+        }
     }
 
     /// Drops all waiters, which makes their clients retry. The ID counter is kept, so that a client that removes its old
@@ -102,21 +134,16 @@ impl Waiters {
     }
 
     /// Drops the waiters in one queue of a key, which makes their clients retry.
-    pub(crate) fn clear_queue(&mut self, tenant: TenantId, queue: WaitQueue, key: &Bytes) {
+    fn clear_queue(&mut self, tenant: TenantId, queue: WaitQueue, key: &Bytes) {
         while let Some((id, _)) = self.next(tenant, queue, key, 0) {
             self.remove(id);
         }
     }
 
-    /// Drops the group readers whose stream is missing. Their clients retry, and get a NOGROUP error.
-    pub(crate) fn clear_orphaned_readers(&mut self, tenant: TenantId, exists: impl Fn(&[u8]) -> bool) {
-        let queue = WaitQueue::GroupReaders;
-        let first = IndexEntry { tenant, queue, key: Bytes::new(), waiter_id: 0 };
-        let readers = self.by_key.range(first..).take_while(|entry| entry.tenant == tenant);
-        let orphaned: Vec<u64> =
-            readers.filter(|entry| !exists(&entry.key)).map(|entry| entry.waiter_id).collect();
-        for id in orphaned {
-            self.remove(id);
+    /// Drops the group readers of a key that has expired or was evicted. Their clients retry, and get a NOGROUP error.
+    pub(crate) fn clear_readers_of_removed(&mut self, tenant: TenantId, key: &[u8]) {
+        if self.blocking_keys(tenant).with_group_readers > 0 {
+            self.clear_queue(tenant, WaitQueue::GroupReaders, &Bytes::copy_from_slice(key));
         }
     }
 
@@ -128,23 +155,23 @@ impl Waiters {
         key: &Bytes,
         after_id: u64,
     ) -> Option<(u64, &Waiter)> {
-        let bound = |waiter_id| IndexEntry { tenant, queue, key: key.clone(), waiter_id };
-        let id = self.by_key.range(bound(after_id + 1)..bound(u64::MAX)).next()?.waiter_id;
+        let id = self.next_id(tenant, queue, key, after_id)?;
         Some((id, self.by_id.get(&id)?.as_ref()))
     }
 
-    /// Returns the number of distinct keys that a tenant's clients wait for, counting only commands that `filter` accepts.
-    pub(crate) fn key_count(&self, tenant: TenantId, filter: fn(&CommandSpec) -> bool) -> usize {
-        let entries = self.entries_of(tenant).filter(|entry| filter(self.by_id[&entry.waiter_id].spec));
-        entries.map(|entry| &entry.key).collect::<BTreeSet<_>>().len()
+    fn next_id(&self, tenant: TenantId, queue: WaitQueue, key: &Bytes, after_id: u64) -> Option<u64> {
+        let first = IndexEntry { tenant, queue, key: key.clone(), waiter_id: after_id + 1 };
+        let next = self.by_key.range(first..).next()?;
+        (next.tenant == tenant && next.queue == queue && next.key == key).then_some(next.waiter_id)
+    }
+
+    /// Counts the keys that a tenant's clients wait for.
+    pub(crate) fn blocking_keys(&self, tenant: TenantId) -> BlockingKeys {
+        self.key_counts.get(&tenant).copied().unwrap_or_default()
     }
 
     /// Returns the keys that a tenant's clients wait for. A key appears once for each of its waiters.
     pub(crate) fn keys(&self, tenant: TenantId) -> Vec<Bytes> {
-        self.entries_of(tenant).map(|entry| entry.key.clone()).collect()
-    }
-
-    fn entries_of(&self, tenant: TenantId) -> impl Iterator<Item = &IndexEntry> {
-        self.by_key.iter().filter(move |entry| entry.tenant == tenant)
+        self.by_key.iter().filter(|entry| entry.tenant == tenant).map(|entry| entry.key.clone()).collect()
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Applied {
     effects: u64,
     /// The tenant, if the change has removed all of its keys.
     flushed: Option<TenantId>,
-    has_renames: bool,
+    has_relative_effects: bool,
 }
 
 impl Replicas {
@@ -91,12 +91,12 @@ impl Replicas {
         self.replication.counts.applied.fetch_add(received.apply.len() as u64, Relaxed);
         let mut last_error = None;
         let mut effects = 0;
-        let mut has_renames = false;
+        let mut has_relative_effects = false;
         for change in received.apply.iter() {
             match self.apply(replica, change, cursor, now, rng) {
                 Ok(applied) => {
                     effects += applied.effects;
-                    has_renames |= applied.has_renames;
+                    has_relative_effects |= applied.has_relative_effects;
                     if let Some(tenant) = applied.flushed {
                         self.partitions.flushes.report(Flush { tenant, partition: Some(id), reply: None });
                     }
@@ -105,7 +105,7 @@ impl Replicas {
             }
         }
         self.replication.counts.applied_effects.fetch_add(effects, Relaxed);
-        replica.capture(&received.apply, has_renames);
+        replica.capture(&received.apply, has_relative_effects);
         if received.page
             && let Some(header) = part.page
             && let Some(page) = &page
@@ -268,15 +268,15 @@ impl Replicas {
         if shard.has_exports() {
             shard.end_change(change.tenant);
         }
-        let has_renames = change.renames().next().is_some();
-        if has_renames {
-            replica.follow_renames(&change);
+        let has_relative_effects = change.has_relative_effects();
+        if has_relative_effects {
+            replica.follow_relative_effects(&change);
         }
         let has_flushed = change.effects.iter().any(|effect| matches!(effect, Effect::Flush));
         Ok(Applied {
             effects: change.effects.len() as u64,
             flushed: has_flushed.then_some(change.tenant),
-            has_renames,
+            has_relative_effects,
         })
     }
 }

@@ -84,7 +84,7 @@ const KIND_NAMES: [&str; 7] = ["set", "write", "expire", "deleted", "expired", "
 fn kind_index(effect: &Effect<&[u8]>) -> usize {
     match effect {
         Effect::Set { .. } | Effect::Rename { .. } => 0,
-        Effect::Write { .. } | Effect::Edit { .. } => 1,
+        Effect::Write { .. } | Effect::Edit { .. } | Effect::Convert { .. } | Effect::Swap(_) => 1,
         Effect::Expire { .. } => 2,
         Effect::Delete { reason: DeleteReason::Deleted, .. } => 3,
         Effect::Delete { reason: DeleteReason::Expired, .. } => 4,
@@ -211,6 +211,11 @@ impl EffectBuffer {
             Some(tentative) => tentative.outbox.add_events(&events),
             None => sink.events(tenant, &events),
         }
+    }
+
+    /// Leaves the effects that have had no keyspace notifications yet without any.
+    pub(crate) fn skip_notifications(&mut self) {
+        self.notified += self.recorded_from(self.notified).len();
     }
 
     /// Returns the recorded effects from `index` onwards, or an empty slice if effects are not being recorded.

@@ -131,13 +131,18 @@ pub struct Replication {
     pub(super) full_sync_limiter: RateLimiter,
 }
 
-/// Tells everything that is reading a primary in pages of a change with renames.
+/// Passes a primary's change to whatever is reading the shard in pages.
 #[cold]
-fn pass_renames_to_readers(replica: &mut LocalReplica, change: &EncodedChange<'_>) {
+fn pass_to_readers(replica: &mut LocalReplica, change: &EncodedChange<'_>, has_relative_effects: bool) {
     let mut changes = Changes::default();
     changes.push(change);
-    changes.iter().flat_map(|change| change.read(0)).for_each(|change| replica.follow_renames(&change));
-    replica.capture(&changes, true);
+    if has_relative_effects {
+        changes
+            .iter()
+            .flat_map(|change| change.read(0))
+            .for_each(|change| replica.follow_relative_effects(&change));
+    }
+    replica.capture(&changes, has_relative_effects);
 }
 
 impl Replication {
@@ -242,8 +247,8 @@ impl Replication {
         static EMPTY_DRAFT: ChangeEncoder = ChangeEncoder::new();
         let draft = effects.draft.as_ref().unwrap_or(&EMPTY_DRAFT);
         let change = || draft.as_change(tenant, at_ms);
-        if draft.has_renames() {
-            pass_renames_to_readers(replica, &change());
+        if !replica.captures_mut().is_empty() || draft.has_relative_effects() && replica.has_pagers() {
+            pass_to_readers(replica, &change(), draft.has_relative_effects());
         }
         let ReplicaRole::Primary(primary) = &mut replica.role else { return None };
         debug_assert!(
@@ -254,9 +259,6 @@ impl Replication {
         primary.stream.append(at_us, |changes| changes.push(&change()));
         let mut delay = None;
         if needs_flow_control(primary) {
-            if !draft.has_renames() {
-                primary.captures.iter_mut().for_each(|capture| capture.add(&change()));
-            }
             delay = self.charge(id, primary, &change(), at_us);
         }
         if let Some(log) = &mut replica.log {

@@ -150,6 +150,14 @@ async fn full_syncs_and_compactions_under_renames_are_recovered_exactly() {
 }
 
 #[tokio::test]
+async fn full_syncs_and_compactions_under_swaps_of_databases_are_recovered_exactly() {
+    for seed in 0..3 {
+        let fill = |rig: &Rig, _: &mut SplitMix64| collections::fill_swapped(rig);
+        assert_recovered(seed, fill, collections::swap_with_databases, Rig::sorted).await;
+    }
+}
+
+#[tokio::test]
 async fn under_always_a_write_waits_for_its_sync_and_a_read_does_not() {
     let mut node = Logged::primary(SyncPolicy::Always).await;
     let Submitted::Waiting(reply) = node.rig.submit(0, TENANT, commands(&["SET a 1"])) else {

@@ -60,7 +60,7 @@ impl Rebuilt {
             pool: &self.pool,
             source: predis_shard::Source::ANONYMOUS,
         };
-        assert_eq!(change.renames().count(), 0, "a backup and saved keys have only absolute effects");
+        assert!(!change.has_relative_effects(), "a backup and saved keys have only absolute effects");
         change.effects.iter().for_each(|effect| self.shard.apply(&cx, effect, None));
     }
 
@@ -410,6 +410,23 @@ async fn keys_that_are_renamed_during_a_read_are_read_under_their_last_names() {
         let observed = read_while(&rig, kind, usize::MAX, || collections::swap(&rig, &mut rng));
         assert!(collections::sorted(&observed.rebuilt.shard) == rig.sorted(), "seed {seed}");
     }
+}
+
+#[tokio::test]
+async fn a_swap_of_databases_ends_a_read_and_the_next_one_has_the_new_numbers() {
+    let rig = Rig::new(1);
+    collections::fill_swapped(&rig);
+    let mut reading = rig.read();
+    assert!(matches!(reading.next().await, Some(Ok(BackupChunk::Page(_)))));
+    let caller = Caller { is_colocated: true, ..Caller::new(TENANT, Protocol::Resp3) };
+    transaction::transact_as(&rig, caller, &[], &["MOVE s1 1", "SWAPDB 0 1"]);
+    assert_eq!(reading.next().await.unwrap().unwrap_err(), ReadError::BufferOverflow);
+
+    let observed = read_while(&rig, ReaderKind::StreamedBackup, usize::MAX, || {});
+    let [mut rebuilt, mut expected] = [collections::sorted(&observed.rebuilt.shard), rig.sorted()];
+    rebuilt.sort();
+    expected.sort();
+    assert!(rebuilt == expected);
 }
 
 #[tokio::test]

@@ -120,10 +120,12 @@ fn rebuild(rig: &Rig, key: u64, number: u64) {
 pub(super) fn swap(rig: &Rig, rng: &mut SplitMix64) {
     let [key, other] = [(); 2].map(|()| rng.below(SWAPPED_KEYS));
     let number = rng.below(150);
-    let lines = match rng.below(10) {
+    let lines = match rng.below(11) {
         0 | 1 => return rebuild(rig, key, number),
         2 => [format!("HSET s{key} {number} new"), format!("RPOP s{key}"), format!("APPEND s{key} x")],
         3 => [format!("HDEL s{key} {number}"), format!("LPUSH s{key} x"), format!("EXPIRE s{key} 1{number}")],
+        4 => [key, other, number % SWAPPED_KEYS]
+            .map(|key| format!("HEXPIRE s{key} 1{number} FIELDS 1 {number}")),
         _ => [
             format!("RENAME s{key} spare"),
             format!("RENAME s{other} s{key}"),
@@ -131,6 +133,20 @@ pub(super) fn swap(rig: &Rig, rng: &mut SplitMix64) {
         ],
     };
     rig.ask(0, commands(&lines.each_ref().map(String::as_str)));
+}
+
+/// Like [`swap`], but also moves keys between databases and swaps those, several times within one change.
+pub(super) fn swap_with_databases(rig: &Rig, rng: &mut SplitMix64) {
+    swap(rig, rng);
+    let line = |_| match rng.below(7) {
+        0 | 1 => format!("SWAPDB {} {}", rng.below(3), rng.below(3)),
+        2 => format!("SELECT {}", rng.below(3)),
+        3 => format!("RENAME s{} s{}", rng.below(SWAPPED_KEYS), rng.below(2 * SWAPPED_KEYS)),
+        _ => format!("MOVE s{} {}", rng.below(SWAPPED_KEYS), rng.below(3)),
+    };
+    let lines: Vec<String> = (0..6).map(line).collect();
+    let caller = Caller { is_colocated: true, ..Caller::new(TENANT, Protocol::Resp3) };
+    transaction::transact_as(rig, caller, &[], &lines.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
 /// Returns a shard's keys with their expiry times and values. The fields of collections are sorted.

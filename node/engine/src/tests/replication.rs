@@ -339,16 +339,26 @@ fn large_collections_are_copied_in_pieces_while_they_change_and_calls_are_lost()
 
 #[test]
 fn a_full_sync_ends_with_every_key_while_keys_are_renamed_and_messages_are_lost() {
+    assert_synced_under(collections::swap);
+}
+
+#[test]
+fn a_full_sync_ends_with_every_key_while_databases_are_swapped_and_messages_are_lost() {
+    assert_synced_under(collections::swap_with_databases);
+}
+
+fn assert_synced_under(write: fn(&Rig, &mut SplitMix64)) {
     for seed in 0..12 {
         let pair = Pair::new();
         let mut rng = SplitMix64::new(seed);
         pair.first.hold(0, Some(ME), 2, Members { lost: 7, ..members(1, &[ME]) });
         collections::fill_swapped(&pair.first);
+        (0..seed % 3).for_each(|_| write(&pair.first, &mut rng));
         pair.agree(ME, 2, members(2, &[ME]));
         let is_synced = || pair.second.engine.replication.counts().received_full_syncs.load(Relaxed) > 0;
         pair.tell(|| {
             if !is_synced() && predis_types::Rng::below(&mut rng, 6) == 0 {
-                collections::swap(&pair.first, &mut rng);
+                write(&pair.first, &mut rng);
             }
             predis_types::Rng::below(&mut rng, 8) == 0
         });

@@ -22,6 +22,15 @@ impl TransactionHost for EchoHost {
 
 /// Carries out lines as one.
 fn transact(rig: &Rig, watched: &[(&str, WatchVersion)], lines: &[&str]) -> Came {
+    transact_as(rig, Caller::new(TENANT, Protocol::Resp3), watched, lines)
+}
+
+pub(super) fn transact_as(
+    rig: &Rig,
+    caller: Caller,
+    watched: &[(&str, WatchVersion)],
+    lines: &[&str],
+) -> Came {
     let calls = commands(lines);
     let tasks: Vec<TransactionCommand<'_>> =
         calls.iter().map(|call| TransactionCommand { call, program: None }).collect();
@@ -29,8 +38,7 @@ fn transact(rig: &Rig, watched: &[(&str, WatchVersion)], lines: &[&str]) -> Came
         watched.iter().map(|(key, version)| (Bytes::copy_from_slice(key.as_bytes()), *version)).collect();
     let transaction =
         Transaction { host: &EchoHost, partition: PARTITION, watched: &watched, commands: &tasks };
-    let done =
-        finished(rig.engine.executor.execute_transaction(Caller::new(TENANT, Protocol::Resp3), &transaction));
+    let done = finished(rig.engine.executor.execute_transaction(caller, &transaction));
     Came::from(done.map(|replies| {
         let mut reply = ReplyBuffer::default();
         match replies {

@@ -141,7 +141,7 @@ async fn save_retained(
 async fn write_retained(serving: &NodeStorage, writer: &mut Writer<'_>, id: PartitionId) -> io::Result<()> {
     let replicas = &serving.engine.replicas;
     let Some(saved) = replicas.begin_saving(id) else { return Ok(()) };
-    let mut pager = Pager::default();
+    let mut pager = Pager::absolute();
     while let Some(change) =
         replicas.saved_page(id, &mut pager).map_err(|_| io::Error::other("the device has failed"))?
     {

@@ -4,13 +4,18 @@ pub(crate) mod client_limits;
 pub(crate) mod pause;
 pub(crate) mod pushes;
 pub(crate) mod session;
+mod summary;
 
 use crate::clients::session::{ListenerKind, Session};
 use predis_access::ConnectionClass;
-use predis_types::lock;
+use predis_types::{TenantId, lock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
+use summary::{ClientSummary, Summaries};
+
+/// With more connections than this, INFO shows the last sample of housekeeping instead of visiting them all.
+const MAX_VISITED_CLIENTS: usize = 256;
 
 /// The sessions of all open connections, by client id.
 pub(crate) struct Clients {
@@ -18,12 +23,13 @@ pub(crate) struct Clients {
     /// How many of them are internal. It changes only under their lock.
     internal: AtomicU64,
     last_id: Arc<AtomicU64>,
+    sample: Mutex<Option<Summaries>>,
 }
 
 impl Clients {
     /// Creates an empty registry that takes its client ids from the counter `last_id`.
     pub(crate) fn new(last_id: Arc<AtomicU64>) -> Clients {
-        Clients { open: Mutex::default(), internal: AtomicU64::new(0), last_id }
+        Clients { open: Mutex::default(), internal: AtomicU64::new(0), last_id, sample: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
@@ -78,6 +84,19 @@ impl Clients {
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
         self.lock().values().cloned().collect()
     }
+
+    /// Updates the sample for [`Clients::summary`] from the sessions of all open connections.
+    pub(crate) fn take_sample(&self, sessions: &[Arc<Session>]) {
+        let sample = (sessions.len() > MAX_VISITED_CLIENTS).then(|| Summaries::of(sessions.iter()));
+        *lock(&self.sample) = sample;
+    }
+
+    /// Returns the summary of a tenant's connections, or of all.
+    pub(crate) fn summary(&self, tenant: Option<TenantId>) -> ClientSummary {
+        let sampled = lock(&self.sample).as_ref().map(|sample| sample.get(tenant));
+        let sampled = sampled.filter(|_| self.len() > MAX_VISITED_CLIENTS);
+        sampled.unwrap_or_else(|| Summaries::of(self.all().iter()).get(tenant))
+    }
 }
 
 /// A connection's entry in the registry. Dropping it removes the entry.
@@ -117,5 +136,21 @@ mod tests {
         let ids: Vec<u64> = clients.all().iter().map(|session| session.id).collect();
         assert_eq!(ids, [second.session.id, third.session.id]);
         assert_eq!(ids, [2, 3]);
+    }
+
+    #[test]
+    fn a_summary_is_current_with_few_clients_and_sampled_with_many() {
+        let clients = Arc::new(Clients::new(Arc::default()));
+        let addr: SocketAddr = ([127, 0, 0, 1], 1).into();
+        let new_session = |id| Session::new(id, ListenerKind::Cluster, addr, addr, 0);
+        let register = |_| clients.register(ConnectionClass::Client, 1000, new_session).unwrap();
+        let mut open: Vec<Registration> = (0..=MAX_VISITED_CLIENTS).map(register).collect();
+        let _first = open[0].session.block();
+        clients.take_sample(&clients.all());
+        let _second = open[1].session.block();
+        assert_eq!(clients.summary(None).blocked, 1);
+        assert_eq!(clients.summary(Some(TenantId(0))).blocked, 0, "they are not authenticated");
+        open.pop();
+        assert_eq!(clients.summary(None).blocked, 2);
     }
 }

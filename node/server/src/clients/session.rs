@@ -170,7 +170,7 @@ pub struct Session {
 
     // Client-side caching.
     /// The CLIENT TRACKING options. Commands load them only while `tracking_id` is not 0.
-    tracking: ArcSwapOption<TrackingMode>,
+    tracking: Mutex<Option<Arc<TrackingMode>>>,
     /// The id of the client's entries in the tracking table since it turned tracking on, or 0 while tracking is off.
     tracking_id: AtomicU64,
     /// Whether CLIENT CACHING applies to the next command.
@@ -268,7 +268,7 @@ impl Session {
             is_ordered: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
-            tracking: ArcSwapOption::empty(),
+            tracking: Mutex::default(),
             tracking_id: AtomicU64::new(0),
             caching_override: AtomicBool::new(false),
             pending_writes: Mutex::default(),
@@ -560,8 +560,8 @@ impl Session {
     // ---- Client-side caching (CLIENT TRACKING) ----
 
     /// Returns the client's tracking options, or `None` if tracking is off.
-    pub(crate) fn tracking(&self) -> Guard<Option<Arc<TrackingMode>>> {
-        self.tracking.load()
+    pub(crate) fn tracking(&self) -> Option<Arc<TrackingMode>> {
+        lock(&self.tracking).clone()
     }
 
     /// Returns the id of the client's entries in the tracking table, or `None` if tracking is off.
@@ -571,12 +571,12 @@ impl Session {
 
     /// Returns the id of the client that receives this client's invalidations: 0 without REDIRECT, -1 if tracking is off.
     pub(crate) fn tracking_redirect(&self) -> i64 {
-        self.tracking().as_ref().map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64)
+        self.tracking().map_or(-1, |mode| mode.redirect.unwrap_or(0) as i64)
     }
 
     /// Turns tracking on, or changes its options.
     pub(crate) fn set_tracking(&self, mode: TrackingMode, tracking_id: u64) {
-        self.tracking.store(Some(Arc::new(mode)));
+        *lock(&self.tracking) = Some(Arc::new(mode));
         self.tracking_id.store(tracking_id, Relaxed);
     }
 
@@ -584,7 +584,7 @@ impl Session {
     pub(crate) fn end_tracking(&self) {
         let mut pushes = lock(&self.pushes);
         self.tracking_id.store(0, Relaxed);
-        self.tracking.store(None);
+        *lock(&self.tracking) = None;
         self.clear_caching_override();
         // A subscriber's queue may also hold Pub/Sub messages, which must still be delivered.
         if !self.is_subscriber.load(Relaxed) && !pushes.is_delivering() {
@@ -618,7 +618,7 @@ impl Session {
     pub(crate) fn tracked_reader(&self) -> Option<u64> {
         let tracking_id = self.tracking_id()?;
         let has_override = self.caching_override.load(Relaxed);
-        let mode = self.tracking();
+        let mode = lock(&self.tracking);
         let is_tracked = match mode.as_deref() {
             Some(TrackingMode { broadcast: None, opt_in, opt_out, .. }) => {
                 if *opt_in {

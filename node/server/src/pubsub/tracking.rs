@@ -13,7 +13,6 @@
 mod broadcast;
 
 use crate::clients::session::Session;
-use arc_swap::ArcSwap;
 use broadcast::RemoteTracking;
 use bytes::Bytes;
 use predis_resp::{Protocol, Reply};
@@ -22,7 +21,7 @@ use predis_shard::{Effect, Effects};
 use predis_types::{Database, PartitionCount, PartitionId, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 
 /// The limit on the total length of tracked keys, over all partitions. Keys beyond it are evicted and invalidated.
 const MAX_KEY_BYTES: usize = 64 * 1024 * 1024;
@@ -49,17 +48,34 @@ pub(crate) struct TrackingMode {
 pub struct Tracking {
     /// One table for each partition.
     tables: Box<[Mutex<TrackingTable>]>,
-    /// The length of `clients`. While it is 0, writes skip the tables.
+    /// The number of `clients`. While it is 0, writes skip the tables.
     client_count: AtomicUsize,
-    /// The tracking clients, by tracking id. A client has its id from turning tracking on until turning it off. Ids are
-    /// never reused, so table entries that are left over from an earlier id match no client.
-    clients: ArcSwap<BTreeMap<u64, TrackingClient>>,
+    /// A thread must not lock it twice, not even for reading.
+    clients: RwLock<TrackingClients>,
     last_id: AtomicU64,
-    /// Serializes the copy-on-write updates of `clients`.
-    update_lock: Mutex<()>,
     max_keys: AtomicUsize,
     /// The BCAST state that involves other nodes.
     pub(crate) remote: RemoteTracking,
+}
+
+/// The clients that have tracking on.
+#[derive(Default)]
+struct TrackingClients {
+    /// A client has its tracking id from turning tracking on until turning it off. Ids are never reused, so table entries that
+    /// are left over from an earlier id match no client.
+    by_id: BTreeMap<u64, TrackingClient>,
+    /// The ids of the clients in BCAST mode, which every write has to visit.
+    broadcast_ids: BTreeSet<u64>,
+}
+
+impl TrackingClients {
+    /// Returns the clients in BCAST mode, each with its id and its prefixes.
+    fn broadcasting(&self) -> impl Iterator<Item = (u64, &TrackingClient, &[Bytes])> {
+        self.broadcast_ids.iter().filter_map(|id| {
+            let client = self.by_id.get(id)?;
+            Some((*id, client, client.mode.broadcast.as_deref()?))
+        })
+    }
 }
 
 /// The size of the tracking state, as INFO reports it.
@@ -78,9 +94,8 @@ impl Tracking {
         Arc::new(Tracking {
             tables: partitions.iter().map(|_| Mutex::default()).collect(),
             client_count: AtomicUsize::new(0),
-            clients: ArcSwap::default(),
+            clients: RwLock::default(),
             last_id: AtomicU64::new(0),
-            update_lock: Mutex::default(),
             max_keys: AtomicUsize::new(TRACKED_KEYS.default_number().expect("the default is valid") as usize),
             remote: RemoteTracking::default(),
         })
@@ -102,7 +117,7 @@ impl Tracking {
             mode: mode.clone(),
             redirect_target: redirect_target.as_ref().map(Arc::downgrade),
         };
-        self.update_clients(|clients| clients.insert(id, client));
+        self.set_client(id, Some(client));
         session.set_tracking(mode, id);
     }
 
@@ -110,20 +125,27 @@ impl Tracking {
     pub(crate) fn disable(&self, session: &Session) {
         if let Some(id) = session.tracking_id() {
             session.end_tracking();
-            self.update_clients(|clients| clients.remove(&id));
+            self.set_client(id, None);
         }
     }
 
-    /// Applies `edit` to a copy of the client map and publishes the copy, so that readers need no lock.
-    fn update_clients(
-        &self,
-        edit: impl FnOnce(&mut BTreeMap<u64, TrackingClient>) -> Option<TrackingClient>,
-    ) {
-        let _guard = lock(&self.update_lock);
-        let mut clients = BTreeMap::clone(&self.clients.load());
-        edit(&mut clients);
-        self.client_count.store(clients.len(), Relaxed);
-        self.clients.store(Arc::new(clients));
+    /// Adds, replaces or removes the client with a tracking id.
+    fn set_client(&self, id: u64, client: Option<TrackingClient>) {
+        let mut clients = self.clients.write().unwrap_or_else(PoisonError::into_inner);
+        if client.as_ref().is_some_and(|client| client.mode.broadcast.is_some()) {
+            clients.broadcast_ids.insert(id);
+        } else {
+            clients.broadcast_ids.remove(&id);
+        }
+        match client {
+            Some(client) => clients.by_id.insert(id, client),
+            None => clients.by_id.remove(&id),
+        };
+        self.client_count.store(clients.by_id.len(), Relaxed);
+    }
+
+    fn clients(&self) -> RwLockReadGuard<'_, TrackingClients> {
+        self.clients.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the number of clients that have tracking on.
@@ -133,18 +155,18 @@ impl Tracking {
 
     /// Returns true if the client redirects its invalidations to a connection that can no longer receive them.
     pub(crate) fn has_broken_redirect(&self, session: &Session) -> bool {
-        let clients = self.clients.load();
+        let clients = self.clients();
         session
             .tracking_id()
-            .and_then(|id| clients.get(&id))
+            .and_then(|id| clients.by_id.get(&id))
             .is_some_and(|client| client.redirect_target.is_some() && client.live_redirect_target().is_none())
     }
 
     /// Sends each client an invalidation of its keys. The map is keyed by tracking id.
     pub(crate) fn invalidate(&self, keys_by_client: BTreeMap<u64, Vec<Bytes>>) {
-        let clients = self.clients.load();
+        let clients = self.clients();
         for (id, keys) in keys_by_client {
-            if let Some(client) = clients.get(&id) {
+            if let Some(client) = clients.by_id.get(&id) {
                 client.invalidate(id, Some(keys));
             }
         }
@@ -164,8 +186,8 @@ impl Tracking {
                 // A key that never changes would collect the ids of departed clients without bound. Pruning only at
                 // powers of two keeps that cheap for a key with many live readers.
                 if readers.len() >= PRUNE_THRESHOLD && readers.len().is_power_of_two() {
-                    let clients = self.clients.load();
-                    readers.retain(|id| clients.contains_key(id));
+                    let clients = self.clients();
+                    readers.retain(|id| clients.by_id.contains_key(id));
                 }
                 readers.push(tracking_id);
                 table.reader_count += readers.len();
@@ -190,6 +212,9 @@ impl Tracking {
         if self.client_count() == 0 {
             return;
         }
+        if effects.as_slice().iter().any(|effect| matches!(effect, Effect::Swap(_))) {
+            self.on_flush(partition, tenant);
+        }
         let Some(mut table) = self.lock_table(partition) else { return };
         let mut keys_by_client: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
         for key in effects.as_slice().iter().flat_map(Effect::keys) {
@@ -198,7 +223,7 @@ impl Tracking {
             }
         }
         let no_loop_writer =
-            writer.filter(|id| self.clients.load().get(id).is_some_and(|client| client.mode.no_loop));
+            writer.filter(|id| self.clients().by_id.get(id).is_some_and(|client| client.mode.no_loop));
         keys_by_client.retain(|id, _| Some(*id) != no_loop_writer);
         self.invalidate(keys_by_client);
         self.broadcast(tenant, &broadcast::changed_keys(effects), |id, _| Some(id) != no_loop_writer);
@@ -208,7 +233,8 @@ impl Tracking {
     pub(crate) fn on_flush(&self, partition: PartitionId, tenant: TenantId) {
         let Some(mut table) = self.lock_table(partition) else { return };
         let readers: BTreeSet<u64> = table.remove_tenant(tenant).into_values().flatten().collect();
-        for (id, client) in self.clients.load().iter().filter(|(id, _)| readers.contains(id)) {
+        let clients = self.clients();
+        for (id, client) in readers.iter().filter_map(|id| clients.by_id.get_key_value(id)) {
             client.invalidate(*id, None);
         }
     }
@@ -224,9 +250,7 @@ impl Tracking {
         }
         self.invalidate(keys_by_client);
         // The keys that BCAST clients cache are unknown, so their whole caches are invalidated.
-        for (id, client) in self.clients.load().iter().filter(|(_, client)| client.mode.broadcast.is_some()) {
-            client.invalidate(*id, None);
-        }
+        self.clients().broadcasting().for_each(|(id, client, _)| client.invalidate(id, None));
     }
 
     // ---- Limits and statistics ----
@@ -246,9 +270,9 @@ impl Tracking {
 
     /// Returns the numbers of tracked keys, of (key, reader) pairs and of distinct BCAST prefixes, for INFO.
     pub(crate) fn totals(&self) -> TrackingTotals {
-        let clients = self.clients.load();
-        let prefixes: BTreeSet<&Bytes> =
-            clients.values().flat_map(|client| client.mode.broadcast.iter().flatten()).collect();
+        // The clients are locked after a table, never before.
+        let prefixes: BTreeSet<Bytes> =
+            self.clients().broadcasting().flat_map(|(_, _, prefixes)| prefixes).cloned().collect();
         let mut keys = 0;
         let mut readers = 0;
         for table in self.tables.iter().map(lock) {
@@ -312,7 +336,6 @@ impl TrackingTable {
 }
 
 /// A client that has tracking on.
-#[derive(Clone)]
 struct TrackingClient {
     session: Arc<Session>,
     /// The tenant whose keys the client reads. Tracking ends when the client authenticates as another tenant.

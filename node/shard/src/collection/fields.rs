@@ -1,9 +1,9 @@
 //! A collection as commands read it, however it lies.
 
 use std::collections::BTreeSet;
+use std::iter;
 use std::ops::Range;
 
-use predis_types::packed::pack;
 use predis_types::{Rng, SplitMix64};
 
 use super::leaf::{Leaf, Pairs};
@@ -15,8 +15,9 @@ use crate::data::Data;
 use crate::error::CommandError;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::index::IndexPage;
+use crate::same::same;
 
-/// The fields of one key.
+/// The fields of one key. Those with expiry times must be read through [`Fields::timed`], and packed by [`Fields::put`].
 #[derive(Clone, Copy)]
 pub(crate) enum Fields<'a> {
     Leaf(Leaf<'a>),
@@ -50,6 +51,28 @@ impl<'a> Fields<'a> {
 
     pub(crate) fn is_empty(self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns true if the collection has a hash index.
+    pub(crate) fn is_indexed(self) -> bool {
+        self.hashed().is_some()
+    }
+
+    /// Returns a function that tells whether the collection has a name. It must get names of `source`, in their order there.
+    pub(crate) fn finder(self, source: Fields<'_>) -> impl FnMut(&[u8]) -> bool + use<'a> {
+        let is_sorted_by_name = |fields: Fields<'_>| match fields {
+            Fields::Table(table) => !table.is_indexed() && table.order.is_compact_by_name(),
+            Fields::Leaf(_) => false,
+        };
+        // Merging two compact tables is several times faster than a search for each name.
+        let mut unread = (is_sorted_by_name(self) && is_sorted_by_name(source))
+            .then(|| self.range(0..usize::MAX).peekable());
+        move |name| match &mut unread {
+            Some(unread) => {
+                iter::from_fn(|| unread.next_if(|(next, _)| *next <= name)).any(|(next, _)| same(next, name))
+            }
+            None => self.get(name).is_some(),
+        }
     }
 
     pub(super) fn hashed(self) -> Option<&'a Data> {
@@ -147,7 +170,14 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn pack(self) -> Vec<u8> {
-        pack(self.iter().map(|(name, value)| (name, Some(value))))
+        self.pack_some(self.iter())
+    }
+
+    /// Packs some of the collection's fields.
+    pub(super) fn pack_some(self, pairs: impl Iterator<Item = Pair<'a>>) -> Vec<u8> {
+        let mut packed = Vec::new();
+        pairs.for_each(|(name, value)| self.put((name, Some(value)), &mut packed));
+        packed
     }
 
     /// Returns about `count` fields from a position on, and the next position. Without a hash index, it returns all fields.

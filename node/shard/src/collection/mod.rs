@@ -7,6 +7,7 @@
 
 mod append;
 mod draft;
+mod expiry;
 mod fields;
 mod leaf;
 mod limits;
@@ -27,13 +28,14 @@ use draft::Draft;
 use order::Target;
 
 pub use append::PieceError;
+pub(crate) use expiry::{NEVER, Timed, put_timed, split_time};
 pub(crate) use fields::Fields;
 pub(crate) use leaf::Leaf;
 pub use limits::Limit;
 pub(crate) use limits::Limits;
 pub(crate) use order::{Order, Pair};
 pub(crate) use pieces::Left;
-pub(crate) use table::{Table, cost_as_table};
+pub(crate) use table::{MAX_COMPACT_LEN, Table, cost_as_table};
 
 /// The most fields of a hash or set that one change may set, and what they may cost. [`Limits`] derives the other limits.
 pub(crate) const MAX_FIELDS: usize = 1 << 21;
@@ -93,15 +95,15 @@ impl Edited {
 pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHasher) -> (Edited, i64) {
     let (before, mut fields, mut has_shrunk) = (Leaf(leaf).len() as i64, Unpack(fields), false);
     if before == 0
-        && let Some(whole) = write_at_once(fields.clone(), order)
+        && let Some(whole) = write_at_once(fields.clone(), order.in_leaf())
     {
         let count = Leaf(&whole).len() as i64;
         return (Edited::Leaf(whole), count);
     }
     if before == 0
-        && order == Order::Arrival
+        && order.is_compact_by_name()
         && exceeds_leaf(fields.clone())
-        && let Some(table) = Table::compact_at_once(fields.clone(), hasher)
+        && let Some(table) = Table::compact_at_once(fields.clone(), order, hasher)
     {
         let count = table.len() as i64;
         return (Edited::Table(Box::new(table)), count);
@@ -109,7 +111,7 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
     let mut draft = Draft::new(leaf, INLINE_BYTES);
     while let Some(field) = fields.next() {
         let is_long = table::is_long(field);
-        has_shrunk |= !is_long && put(&mut draft, field, order);
+        has_shrunk |= !is_long && put(&mut draft, field, order.in_leaf());
         if is_long || draft.exceeds(LEAF_FIELDS) {
             let mut table = Box::new(Table::of(draft.leaf(), order, hasher));
             table.put_all(is_long.then_some(field).into_iter().chain(fields));

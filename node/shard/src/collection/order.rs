@@ -14,9 +14,22 @@ pub(crate) enum Order {
     Name,
     /// By [score], then by name.
     Score,
+    /// The fields have [expiry times](super::expiry). A leaf is ordered by those, as Redis's compact encoding is.
+    Expiry,
 }
 
 impl Order {
+    /// Returns the order of the fields while the collection is a single leaf.
+    #[inline]
+    pub(super) fn in_leaf(self) -> Order {
+        if self == Order::Expiry { Order::Score } else { self }
+    }
+
+    /// Returns true if a compact table has a tree in the order of names, although the collection has no such order.
+    pub(super) fn is_compact_by_name(self) -> bool {
+        matches!(self, Order::Arrival | Order::Expiry)
+    }
+
     /// Returns the first eight bytes of a field's sort key as an integer, padded with zeros. Fields with different prefixes
     /// are ordered like their prefixes, so most comparisons need nothing else.
     #[inline(always)]

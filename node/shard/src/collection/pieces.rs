@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use predis_types::packed::pack;
-
 use super::limits::count_within;
 use super::{Fields, Order, Pair};
 use crate::hashing::{HashPosition, KeyHasher};
@@ -56,6 +54,6 @@ impl Fields<'_> {
                 (pairs, lowest.map(|lowest| Left::Named(names.start..lowest)))
             }
         };
-        (pack(pairs.into_iter().map(|(name, value)| (name, Some(value)))), left)
+        (self.pack_some(pairs.into_iter()), left)
     }
 }

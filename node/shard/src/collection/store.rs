@@ -11,7 +11,7 @@ use crate::effect::{Effect, Journal};
 use crate::error::CommandError;
 use crate::request::Key;
 use crate::store::Store;
-use crate::types::{Kind, field_expiry};
+use crate::types::Kind;
 use crate::value::Value;
 
 /// A range removal rewrites the collection from the fields that remain, if it removes this many times more than remain.
@@ -40,15 +40,13 @@ impl Store<'_> {
     /// Returns true if more fields of an expiring hash have expired than one change may remove. Commands must not see those
     /// fields, so they fail until background expiry has caught up.
     pub(crate) fn has_expiry_backlog(&self, fields: Fields<'_>) -> bool {
-        let kind = Kind::EXPIRING_HASH;
-        let limit = self.limits().change(kind);
+        let limit = self.limits().change(Kind::EXPIRING_HASH);
         if limit.holds(fields) {
             return false;
         }
         let now_ms = self.wall_ms();
-        let expired =
-            fields.rank(|(_, value)| field_expiry::split(kind, value).0.is_some_and(|at_ms| at_ms < now_ms));
-        limit.ensure_range(fields, 0..expired).is_err()
+        let count = fields.expired_len(now_ms);
+        count > limit.fields || count_within(fields.expired(now_ms), limit.bytes) < count
     }
 
     /// Returns the fields of a hash with expiring fields, including expired ones, or `None` for any other key.

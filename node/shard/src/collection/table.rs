@@ -1,15 +1,17 @@
 //! A collection that is too large for one leaf. It grows and shrinks in small steps.
 //!
-//! | order   | up to a few hundred short fields (*compact*) | beyond that                         |
-//! |---------|----------------------------------------------|-------------------------------------|
-//! | name    | a tree                                       | a tree                              |
-//! | arrival | a tree in the order of names                 | a hash index                        |
-//! | score   | a tree, whose leaves are searched for a name | a hash index, and a tree of scores  |
+//! | order   | up to a few hundred short fields (*compact*) | beyond that                                         |
+//! |---------|----------------------------------------------|-----------------------------------------------------|
+//! | name    | a tree                                       | a tree                                              |
+//! | arrival | a tree in the order of names                 | a hash index                                        |
+//! | score   | a tree, whose leaves are searched for a name | a hash index, and a tree of scores                  |
+//! | expiry  | a tree in the order of names                 | a hash index, and a tree of the fields that expire  |
 
 use predis_policy::{MissCost, Rank};
 use predis_resp::parse_integer;
 use predis_types::packed::{Field, Unpack};
 
+use super::expiry::{Earliest, TIME_BYTES, split_time};
 use super::leaf::Leaf;
 use super::order::{Order, Pair, Target, score};
 use super::tree::Tree;
@@ -21,8 +23,8 @@ use crate::hashing::KeyHasher;
 use crate::record::{self, Form};
 use crate::same::same;
 
-/// The most fields that a compact table may have.
-const MAX_COMPACT_LEN: usize = 512;
+/// The most fields that a compact table may have. Redis has the same limit for hashes and for sets of integers.
+pub(crate) const MAX_COMPACT_LEN: usize = 512;
 
 /// The most that the fields of a compact table may cost. Scans and transfers read such a table whole.
 const MAX_COMPACT_COST: u64 = 80 << 10;
@@ -31,13 +33,15 @@ const MAX_COMPACT_COST: u64 = 80 << 10;
 pub(crate) struct Table {
     /// Stores the fields as a partition stores its keys, and is scanned in hash order.
     pub(super) hashed: Option<Box<Data>>,
-    /// The fields in their order. Beside an index it has scores in place of values.
+    /// The fields in their order. Beside an index it has scores or expiry times in place of values.
     pub(super) tree: Tree,
-    order: Order,
+    pub(super) order: Order,
     hasher: KeyHasher,
     cost: u64,
     /// The lowest [`max_compact_len`] of the fields that a compact table has had.
     max_compact_len: u16,
+    /// It is kept only in a compact table of [`Order::Expiry`].
+    pub(super) earliest: Earliest,
 }
 
 pub(super) fn pair(data: &Data, at: Place) -> Pair<'_> {
@@ -55,8 +59,7 @@ pub(super) fn is_long((name, value): Field<'_>) -> bool {
 fn max_compact_len(order: Order, field @ (name, value): Field<'_>) -> usize {
     match value {
         _ if is_long(field) => 0,
-        // A field of an expiring hash has its value after the time by which it is ordered.
-        Some(value) if order == Order::Score && value == score(value) => LEAF_FIELDS,
+        Some(_) if order == Order::Score => LEAF_FIELDS,
         Some([]) if parse_integer(name).is_none() => LEAF_FIELDS,
         _ => MAX_COMPACT_LEN,
     }
@@ -91,9 +94,20 @@ impl CompactSize {
 
 /// Returns what packed fields take if they are stored as a table.
 pub(crate) fn cost_as_table(order: Order, packed: &[u8]) -> u64 {
-    let cost_of = |(name, value): Field<'_>| cost::of_field(order, name.len(), value.map_or(0, <[u8]>::len));
+    let cost_of = |(name, value): Field<'_>| match value.unwrap_or_default() {
+        value if order == Order::Expiry => timed_cost(name, split_time(value)),
+        value => cost::of_field(order, name.len(), value.len()),
+    };
     let compact = (order != Order::Name).then(|| CompactSize::of(order, Unpack(packed))).flatten();
     compact.map_or_else(|| Unpack(packed).map(cost_of).sum(), |size| size.cost)
+}
+
+/// Returns what a field takes in an indexed table of [`Order::Expiry`]. Without a time, that is as much as in a plain hash.
+fn timed_cost(name: &[u8], (at_ms, value): (Option<u64>, &[u8])) -> u64 {
+    match at_ms {
+        Some(_) => cost::of_field(Order::Expiry, name.len(), TIME_BYTES + value.len()),
+        None => cost::of_field(Order::Arrival, name.len(), value.len()),
+    }
 }
 
 impl Table {
@@ -105,33 +119,32 @@ impl Table {
             hasher,
             cost: 0,
             max_compact_len: MAX_COMPACT_LEN as u16,
+            earliest: Earliest::UNKNOWN,
         }
     }
 
     /// Creates a compact table for a whole hash or set, without a search for each field. Returns `None` if the fields need a
     /// hash index, or include a removal or a name twice.
-    pub(super) fn compact_at_once(fields: Unpack<'_>, hasher: KeyHasher) -> Option<Table> {
+    pub(super) fn compact_at_once(fields: Unpack<'_>, order: Order, hasher: KeyHasher) -> Option<Table> {
         let mut pairs: Vec<Pair<'_>> = Vec::with_capacity(MAX_COMPACT_LEN);
         let mut fields = fields.inspect(|(name, value)| pairs.extend(value.map(|value| (*name, value))));
-        let CompactSize { len, max_len, cost } = CompactSize::of(Order::Arrival, &mut fields)?;
+        let CompactSize { len, max_len, cost } = CompactSize::of(order, &mut fields)?;
         // The fields of a copy are in order already.
         if !pairs.is_sorted_by(|left, right| left.0 < right.0) {
             pairs.sort_unstable_by_key(|(name, _)| *name);
             pairs.dedup_by(|left, right| same(left.0, right.0));
         }
-        (pairs.len() == len).then(|| Table {
-            tree: Tree::from_sorted(&pairs),
-            cost,
-            max_compact_len: max_len as u16,
-            ..Table::new(Order::Arrival, hasher)
-        })
+        let tree = (pairs.len() == len).then(|| Tree::from_sorted(&pairs))?;
+        let mut table = Table { tree, cost, max_compact_len: max_len as u16, ..Table::new(order, hasher) };
+        table.refresh_earliest();
+        Some(table)
     }
 
     /// Creates a table with the fields of a small collection.
     pub(super) fn of(leaf: Leaf<'_>, order: Order, hasher: KeyHasher) -> Table {
         let mut table = Table::new(order, hasher);
         table.cost = leaf.pairs().map(|(name, value)| table.field_cost(name, Some(value.len()))).sum();
-        table.tree = if order == Order::Arrival {
+        table.tree = if order.is_compact_by_name() {
             let mut pairs: Vec<Pair<'_>> = leaf.pairs().collect();
             pairs.sort_unstable();
             Tree::from_sorted(&pairs)
@@ -140,7 +153,19 @@ impl Table {
         };
         leaf.pairs().for_each(|(name, value)| table.limit_compact_len((name, Some(value))));
         table.index_if_outgrown();
+        table.refresh_earliest();
         table
+    }
+
+    /// Returns true if the table has a hash index.
+    pub(crate) fn is_indexed(&self) -> bool {
+        self.hashed.is_some()
+    }
+
+    /// Changes the order of a table with a hash index from [`Order::Arrival`] to [`Order::Expiry`]. No field has to change.
+    pub(crate) fn allow_expiry(&mut self) {
+        debug_assert!(self.is_indexed() && self.order == Order::Arrival);
+        self.order = Order::Expiry;
     }
 
     /// Copies the table leaf by leaf. Returns `None` if it has a hash index, which has to be built field by field.
@@ -214,7 +239,16 @@ impl Table {
                 self.account(field, old_bytes);
             }
         }
+        self.refresh_earliest();
         self.len() as i64 - old_len as i64
+    }
+
+    /// Finds the earliest expiry time of a compact table, if the last field that had it has changed.
+    #[inline]
+    fn refresh_earliest(&mut self) {
+        if self.order == Order::Expiry && !self.is_indexed() && !self.earliest.is_known() {
+            self.earliest = Earliest::of(Fields::Table(self).iter());
+        }
     }
 
     /// Updates the cost after a field was set or removed.
@@ -232,6 +266,9 @@ impl Table {
         if is_long(field) {
             self.build_index();
             return self.put_indexed(field);
+        }
+        if self.order == Order::Expiry {
+            self.earliest = self.earliest.after(self.get(name), value);
         }
         let old_bytes = if self.order == Order::Score {
             let old_score = self.tree.search_all(name).map(|old| score(old).to_vec());
@@ -265,9 +302,33 @@ impl Table {
     /// Sets or removes a field of a table that has a hash index.
     #[inline]
     fn put_indexed(&mut self, field: Field<'_>) {
+        if self.order == Order::Expiry {
+            return self.put_timed(field);
+        }
         let scores = (self.order == Order::Score).then_some(&mut self.tree);
         let old_bytes = self.hashed.as_mut().and_then(|data| put_hashed(data, scores, field));
         self.account(field, old_bytes);
+    }
+
+    /// Implements [`Table::put_indexed`] for [`Order::Expiry`].
+    #[inline(never)]
+    fn put_timed(&mut self, (name, value): Field<'_>) {
+        let Some(data) = &mut self.hashed else { return };
+        let hash = data.hasher.hash(name);
+        let (found, old) =
+            data.seek(hash, name).map(|(at, entry)| (at, (entry.expire_at_ms(), entry.value()))).unzip();
+        let new = value.map(split_time);
+        let [old_cost, new_cost] = [old, new].map(|field| field.map_or(0, |field| timed_cost(name, field)));
+        self.cost = self.cost + new_cost - old_cost;
+        let [old_ms, new_ms] = [old, new].map(|field| field.and_then(|(at_ms, _)| at_ms));
+        let [old_time, new_time] = [old_ms, new_ms].map(|at_ms| at_ms.map(u64::to_be_bytes));
+        move_score(
+            &mut self.tree,
+            name,
+            old_time.as_ref().map(|time| &time[..]),
+            new_time.as_ref().map(|time| &time[..]),
+        );
+        write_record(data, hash, found, (name, new.map(|(_, value)| value)), new_ms);
     }
 
     /// Moves the fields of a compact table into a hash index.
@@ -283,23 +344,44 @@ impl Table {
 fn put_hashed(data: &mut Data, scores: Option<&mut Tree>, (name, value): Field<'_>) -> Option<usize> {
     let hash = data.hasher.hash(name);
     let (found, old) = data.seek(hash, name).map(|(at, entry)| (at, entry.value())).unzip();
-    if let Some(tree) = scores
-        && old.map(score) != value.map(score)
-    {
-        if let Some(old) = old {
-            tree.remove(&Target::new(Order::Score, (name, score(old))), |_| false);
-        }
-        if let Some(value) = value {
-            tree.insert(&Target::new(Order::Score, (name, score(value))));
-        }
+    if let Some(tree) = scores {
+        move_score(tree, name, old.map(score), value.map(score));
     }
     let old_bytes = old.map(<[u8]>::len);
+    write_record(data, hash, found, (name, value), None);
+    old_bytes
+}
+
+/// Adds, moves or removes a name in a tree of scores.
+#[inline(always)]
+fn move_score(tree: &mut Tree, name: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+    if old == new {
+        return;
+    }
+    if let Some(old) = old {
+        tree.remove(&Target::new(Order::Score, (name, old)), |_| false);
+    }
+    if let Some(new) = new {
+        tree.insert(&Target::new(Order::Score, (name, new)));
+    }
+}
+
+/// Sets or removes a field in a hash index. `found` is the place of its present record.
+#[inline(always)]
+fn write_record(
+    data: &mut Data,
+    hash: u64,
+    found: Option<Place>,
+    (name, value): Field<'_>,
+    expire_at_ms: Option<u64>,
+) {
     let add = |data: &mut Data, value| {
-        data.add(Rank::default(), name, Content::string(value, None), None, Form::STRING, MissCost::UNKNOWN)
+        let content = Content::string(value, None);
+        data.add(Rank::default(), name, content, expire_at_ms, Form::STRING, MissCost::UNKNOWN)
     };
     match (found, value) {
         (Some(at), Some(value)) => {
-            if !record::overwrite(data.arena.bytes_mut(at), value, None) {
+            if !record::overwrite(data.arena.bytes_mut(at), value, expire_at_ms) {
                 let new_at = add(data, value);
                 data.index.replace(hash, at.bits(), new_at.bits());
                 data.free_record(at);
@@ -316,5 +398,4 @@ fn put_hashed(data: &mut Data, scores: Option<&mut Tree>, (name, value): Field<'
         }
         (None, None) => {}
     }
-    old_bytes
 }

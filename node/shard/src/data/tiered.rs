@@ -59,7 +59,7 @@ impl Tiered {
 
     /// Puts a string on the device, if it belongs there and finds room.
     #[inline(never)]
-    pub(crate) fn put(
+    fn put(
         &mut self,
         key: &[u8],
         value: &[u8],
@@ -95,6 +95,18 @@ impl Tiered {
 }
 
 impl Data {
+    /// Puts the string of a logical key on the device, if there is one and the string belongs there and finds room.
+    #[inline(always)]
+    pub(crate) fn put_on_device(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        owned: Option<&Bytes>,
+        expire_at_ms: Option<u64>,
+    ) -> Option<Content<'static>> {
+        self.tiered.as_mut()?.put(&self.database_map.physical_key(key), value, owned, expire_at_ms)
+    }
+
     /// Brings those of these entries' strings that lie on the device, in one batch, until the step ends.
     pub(crate) fn bring(&mut self, places: &[Place]) -> Result<(), DeviceFailed> {
         let away: Vec<Resident> = places.iter().filter_map(|at| self.entry(*at).unfetched()).collect();

@@ -11,10 +11,10 @@ use predis_types::packed::Unpack;
 
 use super::SnapshotOptions;
 use super::output::{KeyHead, Output};
-use crate::collection::{Fields, Order, Pair};
+use crate::collection::{Fields, Order, Pair, Timed};
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::types::stream::StreamWriter;
-use crate::types::{Kind, field_expiry, json, sorted_set};
+use crate::types::{Kind, json, sorted_set};
 
 /// The approximate memory that an old field takes besides its name and value.
 const UNDO_OVERHEAD_BYTES: usize = 64;
@@ -31,8 +31,13 @@ enum Unwritten {
     None,
 }
 
+/// The old expiry time and value of each unwritten field that has changed, or `None` if it did not exist.
+type OldFields = BTreeMap<Vec<u8>, Option<(Option<u64>, Vec<u8>)>>;
+
 pub(super) struct CollectionWriter {
     kind: Kind,
+    /// The key of the record, if the collection has been renamed since.
+    original_key: Option<Vec<u8>>,
     shape: Shape,
     head: KeyHead,
     /// Whether the record is written later than those of the keys around it, so that its profile must directly precede it.
@@ -41,8 +46,7 @@ pub(super) struct CollectionWriter {
     is_omitted: bool,
     has_begun: bool,
     unwritten: Unwritten,
-    /// The old value of each unwritten field that has changed, or `None` if it did not exist.
-    undo: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    undo: OldFields,
     undo_bytes: usize,
     stream: Option<Box<StreamWriter>>,
 }
@@ -59,8 +63,7 @@ impl CollectionWriter {
             Kind::STREAM => Shape::Stream(stream.as_ref().map_or(0, |stream| stream.nodes_left())),
             Kind::JSON => Shape::Json(fields.iter().map(|(_, chunk)| chunk.len()).sum()),
             Kind::EXPIRING_HASH => {
-                let earliest_ms = fields.at(0).and_then(|(_, value)| field_expiry::split(kind, value).0);
-                Shape::Hash(count, HashEncoding::new(earliest_ms, options.dialect))
+                Shape::Hash(count, HashEncoding::new(fields.first_expiry_ms(), options.dialect))
             }
             _ => Shape::Hash(count, HashEncoding::Plain),
         };
@@ -76,6 +79,7 @@ impl CollectionWriter {
         let undo = BTreeMap::new();
         CollectionWriter {
             kind,
+            original_key: None,
             shape,
             head,
             is_deferred: fields.cost() > options.piece_bytes,
@@ -98,8 +102,9 @@ impl CollectionWriter {
         self.is_omitted
     }
 
-    pub(super) fn kind(&self) -> Kind {
-        self.kind
+    /// Records that the collection is about to be renamed from `key`. The record keeps the first such key.
+    pub(super) fn keep_key(&mut self, key: &[u8]) {
+        self.original_key.get_or_insert_with(|| key.to_vec());
     }
 
     /// Returns the sum of what [`CollectionWriter::preserve`] has returned.
@@ -108,7 +113,7 @@ impl CollectionWriter {
     }
 
     /// Keeps the fields that `edit` is about to change. Returns the memory that this takes, in bytes.
-    pub(super) fn preserve(&mut self, fields: Fields<'_>, edit: &[u8], hasher: KeyHasher) -> usize {
+    pub(super) fn preserve(&mut self, current: Timed<'_>, edit: &[u8], hasher: KeyHasher) -> usize {
         let bytes_before = self.undo_bytes;
         for (name, _) in Unpack(edit) {
             let is_unwritten = match &self.unwritten {
@@ -117,20 +122,20 @@ impl CollectionWriter {
                 Unwritten::None => false,
             };
             if is_unwritten && !self.undo.contains_key(name) {
-                let old = fields.get(name);
-                self.undo_bytes += name.len() + old.map_or(0, <[u8]>::len) + UNDO_OVERHEAD_BYTES;
-                self.undo.insert(name.to_vec(), old.map(<[u8]>::to_vec));
+                let old = current.get(name);
+                self.undo_bytes += name.len() + old.map_or(0, |(_, value)| value.len()) + UNDO_OVERHEAD_BYTES;
+                self.undo.insert(name.to_vec(), old.map(|(at_ms, value)| (at_ms, value.to_vec())));
             }
         }
         self.undo_bytes - bytes_before
     }
 
-    /// Writes about `size_bytes` more of the record. `fields` are the collection's current fields. Returns true if the record is
+    /// Writes about `size_bytes` more of the record. `current` is the collection as it is now. Returns true if the record is
     /// complete.
     pub(super) fn write(
         &mut self,
         key: &[u8],
-        fields: Fields<'_>,
+        current: Timed<'_>,
         hasher: KeyHasher,
         out: &mut Output,
         size_bytes: u64,
@@ -142,13 +147,14 @@ impl CollectionWriter {
             if self.is_deferred {
                 out.profiles([self.head].into_iter());
             }
-            out.key(key, &self.head, self.shape);
+            out.key(self.original_key.as_deref().unwrap_or(key), &self.head, self.shape);
         }
+        let fields = current.fields;
         let count = (size_bytes.saturating_mul(fields.len() as u64) / fields.cost().max(1)).max(1);
         let count = if size_bytes >= fields.cost() { usize::MAX } else { count as usize };
         let undo = std::mem::take(&mut self.undo);
         self.unwritten = match std::mem::replace(&mut self.unwritten, Unwritten::None) {
-            Unwritten::From(from) => self.write_hashed(fields, &undo, hasher, from, count, out),
+            Unwritten::From(from) => self.write_hashed(current, &undo, hasher, from, count, out),
             Unwritten::Named { first, last } => self.write_named(fields, &undo, first..=last, count, out),
             Unwritten::None => Unwritten::None,
         };
@@ -165,31 +171,35 @@ impl CollectionWriter {
 
     fn write_hashed(
         &mut self,
-        fields: Fields<'_>,
-        undo: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        current: Timed<'_>,
+        undo: &OldFields,
         hasher: KeyHasher,
         from: HashPosition,
         count: usize,
         out: &mut Output,
     ) -> Unwritten {
         let is_unchanged = |(name, _): &Pair<'_>| !undo.contains_key(*name);
+        let write = |field: Pair<'_>| {
+            let (expire_at_ms, value) = current.split(field);
+            self.write_field((field.0, value), expire_at_ms, out);
+        };
         if from == HashPosition::START && count == usize::MAX {
-            fields.iter().filter(is_unchanged).for_each(|field| self.write_field(field, out));
+            current.fields.iter().filter(is_unchanged).for_each(write);
         } else {
-            let (page, next) = fields.page(from, count, hasher);
-            page.into_iter().filter(is_unchanged).for_each(|field| self.write_field(field, out));
+            let (page, next) = current.fields.page(from, count, hasher);
+            page.into_iter().filter(is_unchanged).for_each(write);
             if let Some(next) = next {
                 return Unwritten::From(next);
             }
         }
-        undo.iter().filter_map(old_field).for_each(|field| self.write_field(field, out));
+        old_fields(undo.iter()).for_each(|(field, expire_at_ms)| self.write_field(field, expire_at_ms, out));
         Unwritten::None
     }
 
     fn write_named(
         &mut self,
         fields: Fields<'_>,
-        undo: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        undo: &OldFields,
         names: std::ops::RangeInclusive<Vec<u8>>,
         count: usize,
         out: &mut Output,
@@ -200,35 +210,35 @@ impl CollectionWriter {
         let next =
             fields.range(end..fields.len()).next().map(|(name, _)| name).filter(|name| *name <= &last[..]);
         let piece = (Included(&first[..]), next.map_or(Unbounded, Excluded));
-        let mut old = undo.range::<[u8], _>(piece).filter_map(old_field).peekable();
+        let mut old = old_fields(undo.range::<[u8], _>(piece)).map(|(field, _)| field).peekable();
         for field in fields.range(start..end).take_while(|(name, _)| *name <= &last[..]) {
             while let Some(earlier) = old.next_if(|(name, _)| *name <= field.0) {
-                self.write_field(earlier, out);
+                self.write_field(earlier, None, out);
             }
             if !undo.contains_key(field.0) {
-                self.write_field(field, out);
+                self.write_field(field, None, out);
             }
         }
-        old.for_each(|field| self.write_field(field, out));
+        old.for_each(|field| self.write_field(field, None, out));
         next.map_or(Unwritten::None, |next| Unwritten::Named { first: next.to_vec(), last })
     }
 
-    fn write_field(&mut self, field @ (name, value): Pair<'_>, out: &mut Output) {
+    fn write_field(&mut self, field @ (name, value): Pair<'_>, expire_at_ms: Option<u64>, out: &mut Output) {
         let encoder = &mut out.encoder;
         match (self.shape, &mut self.stream) {
             (_, Some(stream)) => stream.add(field, encoder),
             (Shape::Json(_), _) => encoder.json_text(value),
             (Shape::Set(_), _) => encoder.string(name),
             (Shape::SortedSet(_), _) => encoder.scored(name, sorted_set::score(value)),
-            (Shape::Hash(_, encoding), _) => {
-                let (expire_at_ms, value) = field_expiry::split(self.kind, value);
-                encoder.field(encoding, name, value, expire_at_ms);
-            }
+            (Shape::Hash(_, encoding), _) => encoder.field(encoding, name, value, expire_at_ms),
             _ => encoder.string(value),
         }
     }
 }
 
-fn old_field<'a>((name, value): (&'a Vec<u8>, &'a Option<Vec<u8>>)) -> Option<Pair<'a>> {
-    Some((name, value.as_deref()?))
+/// Returns the fields that existed, with their expiry times.
+fn old_fields<'a>(
+    undo: impl Iterator<Item = <&'a OldFields as IntoIterator>::Item>,
+) -> impl Iterator<Item = (Pair<'a>, Option<u64>)> {
+    undo.filter_map(|(name, old)| old.as_ref().map(|(at_ms, value)| ((&name[..], &value[..]), *at_ms)))
 }

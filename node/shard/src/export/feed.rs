@@ -141,8 +141,13 @@ impl Feed {
     /// Adds the commands for an effect that is about to be applied to `data`.
     pub(super) fn translate(&mut self, data: &Data, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
         let out = &mut self.commands;
-        if let Effect::Rename { from, to } = *effect {
-            return rename(out, from, to);
+        match *effect {
+            Effect::Rename { from, to } => return rename(out, from, to),
+            Effect::Swap(pair) => {
+                let [first, second] = pair.map(|database| number(database.number()));
+                return out.add(&[b"SWAPDB", first.as_bytes(), second.as_bytes()]);
+            }
+            _ => {}
         }
         let Some(stored_key) = effect.key() else { return out.add(&[b"FLUSHALL"]) };
         let key = out.select(stored_key);
@@ -187,7 +192,7 @@ impl Feed {
             Effect::Expire { at: None, .. } => out.add(&[b"PERSIST", key]),
             Effect::Expire { at, .. } => out.expire(key, wall(at)),
             Effect::Delete { .. } => out.add(&[b"UNLINK", key]),
-            Effect::Rename { .. } | Effect::Flush => {}
+            Effect::Rename { .. } | Effect::Convert { .. } | Effect::Swap(_) | Effect::Flush => {}
         }
     }
 

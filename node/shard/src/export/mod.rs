@@ -23,7 +23,7 @@ use predis_policy::PolicyClock;
 use predis_types::{TenantId, lock};
 
 use crate::data::Data;
-use crate::effect::{DeleteReason, Effect, Effects};
+use crate::effect::{Effect, Effects};
 use crate::{Context, Shard};
 use feed::Feed;
 
@@ -37,10 +37,8 @@ pub(crate) struct Exports {
 impl Exports {
     /// Must be called before `effect` is applied to `data`. `hash` is that of the effect's key.
     pub(crate) fn before(&mut self, data: &Data, cx: &Context<'_>, hash: u64, effect: &Effect<&[u8]>) {
-        self.preserve(data, hash, effect);
-        if let Effect::Rename { from, .. } = *effect {
-            let deletion = Effect::Delete { key: from, reason: DeleteReason::Deleted };
-            self.preserve(data, data.hasher.hash(from), &deletion);
+        for snapshot in self.snapshots.iter().filter_map(Weak::upgrade) {
+            lock(&snapshot).before(data, hash, effect);
         }
         if let Some(feed) = &mut self.feed {
             feed.translate(data, cx, hash, effect);
@@ -50,12 +48,6 @@ impl Exports {
     /// Must be called when the keys move to another pool, which may give their ranks another meaning.
     pub(crate) fn set_clock(&self, clock: PolicyClock) {
         self.snapshots.iter().filter_map(Weak::upgrade).for_each(|snapshot| lock(&snapshot).clock = clock);
-    }
-
-    fn preserve(&self, data: &Data, hash: u64, effect: &Effect<&[u8]>) {
-        for snapshot in self.snapshots.iter().filter_map(Weak::upgrade) {
-            lock(&snapshot).preserve(data, hash, effect);
-        }
     }
 
     /// Sends the commands of the change that has ended, and forgets the exports that have ended. Returns false if none is left.
@@ -73,7 +65,8 @@ impl Shard {
         let sizes = self.database_stats(cx.tenant);
         self.with_store(cx, &mut Effects::new(), |store| {
             let has_field_expiry = store.keyspace.has_expiring_fields();
-            let snapshot = Snapshot::new(cx, options, has_field_expiry, &sizes);
+            let snapshot =
+                Snapshot::new(cx, options, has_field_expiry, &sizes, store.keyspace.data().database_map);
             store.keyspace.exports.get_or_insert_default().snapshots.push(Arc::downgrade(&snapshot.state));
             snapshot
         })

@@ -8,12 +8,14 @@ use predis_rdb::{Access, Encoder, Shape};
 use predis_resp::LONG_BYTES;
 use predis_types::Database;
 
+use crate::database_map::DatabaseMap;
 use crate::entry::Entry;
 use crate::rdb_contents::{PROFILES_FIELD, PROFILES_VERSION};
 
 /// What a key's record says besides its name and its value.
 #[derive(Clone, Copy)]
 pub(super) struct KeyHead {
+    database: Database,
     /// The expiry time by the wall clock.
     expire_at_ms: Option<u64>,
     access: Access,
@@ -23,11 +25,17 @@ pub(super) struct KeyHead {
 }
 
 impl KeyHead {
-    pub(super) fn of(entry: &Entry<'_>, clock: &PolicyClock, wall_ahead_ms: i64) -> KeyHead {
+    pub(super) fn of(
+        entry: &Entry<'_>,
+        databases: DatabaseMap,
+        clock: &PolicyClock,
+        wall_ahead_ms: i64,
+    ) -> KeyHead {
         let policy = clock.kind();
         let profile = AccessProfile { history: clock.history(entry.rank()), miss_cost: entry.miss_cost() };
         let is_redis_policy = policy == PolicyKind::Lru || PolicyKind::REDIS.contains(&policy);
         KeyHead {
+            database: databases.logical(Database::split(entry.key()).0),
             expire_at_ms: entry.expire_at_ms().map(|at_ms| at_ms.saturating_add_signed(wall_ahead_ms)),
             access: Access {
                 idle_s: profile
@@ -66,11 +74,11 @@ impl Output {
         }
     }
 
-    /// Begins the record of a stored key.
+    /// Begins the record of a stored key, in the database that `head` names.
     pub(super) fn key(&mut self, stored_key: &[u8], head: &KeyHead, shape: Shape) {
-        let (database, key) = Database::split(stored_key);
-        if self.database.replace(database) != Some(database) {
-            self.encoder.select(database.number());
+        let (_, key) = Database::split(stored_key);
+        if self.database.replace(head.database) != Some(head.database) {
+            self.encoder.select(head.database.number());
         }
         self.encoder.key(key, head.expire_at_ms, head.access, shape);
     }

@@ -2,6 +2,7 @@
 //!
 //! A cursor visits the keys in hash order. A key that is about to change before the cursor reaches it is written at once, and
 //! skipped later. So the memory that a snapshot needs depends on the writes during it, and not on the size of the keyspace.
+//! It works with [physical](crate::database_map) keys, so a swap of databases does not concern it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -16,13 +17,15 @@ use super::collection::CollectionWriter;
 use super::output::{KeyHead, Output};
 use super::read_from_device;
 use crate::arena::Place;
-use crate::collection::Fields;
+use crate::collection::{Fields, Order, Timed};
 use crate::context::Context;
 use crate::data::Data;
+use crate::database_map::DatabaseMap;
 use crate::effect::{DeleteReason, Effect};
 use crate::entry::Entry;
 use crate::hashing::{HashPosition, KeyHasher};
 use crate::stats::DatabaseStats;
+use crate::types::Kind;
 
 /// The most keys that one step visits.
 const STEP_KEYS: usize = 2048;
@@ -81,6 +84,7 @@ impl Snapshot {
         options: SnapshotOptions,
         has_field_expiry: bool,
         sizes: &[DatabaseStats],
+        databases: DatabaseMap,
     ) -> Snapshot {
         let mut records = Output::default();
         for (database, stats) in (0..).zip(sizes).filter(|(_, stats)| stats.keys > 0) {
@@ -89,6 +93,7 @@ impl Snapshot {
         }
         let state = State {
             options,
+            databases,
             wall_ahead_ms: cx.wall_ahead_ms,
             clock: cx.pool.clock(cx.tick),
             cursor: Some(HashPosition::START),
@@ -124,6 +129,8 @@ impl Snapshot {
 
 pub(super) struct State {
     options: SnapshotOptions,
+    /// The numbers that the databases had when the snapshot began.
+    databases: DatabaseMap,
     wall_ahead_ms: i64,
     /// The clocks of the keys' pool when the snapshot began, or when the keys moved to that pool.
     pub(super) clock: PolicyClock,
@@ -151,10 +158,13 @@ fn fingerprint(hash: u64, key: &[u8]) -> (u64, u64) {
     (hash, KeyHasher::new([hash, 0]).hash(key))
 }
 
-/// Returns the fields of a collection that a [`CollectionWriter`] has not finished, and which therefore still exists.
-fn fields_of<'a>(data: &'a Data, key: &[u8]) -> Fields<'a> {
-    let entry = data.seek(data.hasher.hash(key), key).map(|(_, entry)| entry);
-    entry.and_then(|entry| entry.fields(entry.form().kind()?).ok()).unwrap_or(Fields::NONE)
+/// Returns the present type and fields of a collection that a [`CollectionWriter`] has not finished, and which therefore exists.
+fn collection_at<'a>(data: &'a Data, key: &[u8]) -> (Option<Kind>, Timed<'a>) {
+    let entry = data.seek_physical(data.hasher.hash(key), key);
+    match entry.and_then(|entry| Some((entry.form().kind()?, entry))) {
+        Some((kind, entry)) => (Some(kind), entry.fields_unchecked().timed(kind.order())),
+        None => (None, Fields::NONE.timed(Order::Arrival)),
+    }
 }
 
 impl State {
@@ -163,19 +173,47 @@ impl State {
         if self.options.delays_writers { self.records.size_bytes() - self.exempt_bytes } else { 0 }
     }
 
-    /// Keeps what the snapshot still needs of the data that `effect` is about to change.
-    pub(super) fn preserve(&mut self, data: &Data, hash: u64, effect: &Effect<&[u8]>) {
+    /// Must be called before `effect` is applied to `data`. `hash` is that of the effect's key.
+    pub(super) fn before(&mut self, data: &Data, hash: u64, effect: &Effect<&[u8]>) {
         if self.error.is_some() || self.cursor.is_none() && self.large.is_empty() {
             return;
         }
-        let Some(key) = effect.key() else { return self.fail(SnapshotError::Flushed) };
+        let Some(key) = effect.key() else {
+            if *effect == Effect::Flush {
+                self.fail(SnapshotError::Flushed);
+            }
+            return;
+        };
+        let key = data.database_map.physical_key(key);
+        self.preserve(data, hash, &key, effect);
+        if let Effect::Rename { from, .. } = effect
+            && self.error.is_none()
+        {
+            self.follow_rename(data, &data.database_map.physical_key(from), &key);
+        }
+    }
+
+    /// Keeps the source of a rename. A large collection is written later, from its new key.
+    fn follow_rename(&mut self, data: &Data, from: &[u8], to: &[u8]) {
+        // As with a change of the expiry time, the fields stay as they are.
+        self.preserve(data, data.hasher.hash(from), from, &Effect::Expire { key: from, at: None });
+        let Some(mut writer) = self.large.remove(from) else { return };
+        writer.keep_key(from);
+        self.large.insert(to.to_vec(), writer);
+        if self.open_key.as_deref() == Some(from) {
+            self.open_key = Some(to.to_vec());
+        }
+    }
+
+    /// Keeps what the snapshot still needs of a key that `effect` is about to change.
+    fn preserve(&mut self, data: &Data, hash: u64, key: &[u8], effect: &Effect<&[u8]>) {
         let bytes_before = self.records.size_bytes();
         let is_ahead = self.cursor.is_some_and(|cursor| HashPosition::of_hash(hash) >= cursor);
         // A key that has expired need not be kept: it would be dropped when the file is loaded.
         let has_expired = matches!(effect, Effect::Delete { reason: DeleteReason::Expired, .. });
         if is_ahead
             && self.handled.insert(fingerprint(hash, key))
-            && let Some((_, entry)) = data.seek(hash, key).filter(|_| !has_expired)
+            && let Some(entry) = data.seek_physical(hash, key).filter(|_| !has_expired)
             && let Err(error) = self.write_entries(data, &[entry])
         {
             return self.fail(error);
@@ -197,10 +235,10 @@ impl State {
     /// Keeps the fields that an edit of a large collection changes. If the whole value is to go, its record is completed now.
     fn preserve_large(&mut self, data: &Data, key: &[u8], effect: &Effect<&[u8]>) {
         let Some(writer) = self.large.get_mut(key) else { return };
-        let fields = fields_of(data, key);
+        let (present_kind, fields) = collection_at(data, key);
         match effect {
-            Effect::Expire { .. } => {}
-            Effect::Edit { kind, fields: edit, .. } if *kind == writer.kind() => {
+            Effect::Expire { .. } | Effect::Convert { .. } => {}
+            Effect::Edit { kind, fields: edit, .. } if Some(*kind) == present_kind => {
                 self.undo_bytes += writer.preserve(fields, edit, data.hasher);
             }
             _ => {
@@ -241,7 +279,7 @@ impl State {
         }
         if let Some(key) = self.open_key.take() {
             let writer = self.large.get_mut(&key).expect("the open collection has a writer");
-            if writer.write(&key, fields_of(data, &key), data.hasher, &mut out, size_bytes as u64) {
+            if writer.write(&key, collection_at(data, &key).1, data.hasher, &mut out, size_bytes as u64) {
                 self.forget_large(&key);
             } else {
                 self.open_key = Some(key);
@@ -289,7 +327,7 @@ impl State {
         // The writers are large, so they are kept apart from the strings.
         let mut collections = Vec::new();
         for entry in entries {
-            let head = KeyHead::of(entry, &self.clock, self.wall_ahead_ms);
+            let head = KeyHead::of(entry, self.databases, &self.clock, self.wall_ahead_ms);
             let Some((kind, fields)) =
                 entry.form().kind().and_then(|kind| Some((kind, entry.fields(kind).ok()?)))
             else {
@@ -301,7 +339,7 @@ impl State {
                 self.large.insert(entry.key().to_vec(), writer);
             } else if !writer.is_omitted() {
                 immediate.push((entry, head, true));
-                collections.push((writer, fields));
+                collections.push((writer, fields.timed(kind.order())));
             }
         }
         self.records.profiles(immediate.iter().map(|(_, head, _)| *head));

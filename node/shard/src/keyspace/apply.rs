@@ -18,7 +18,7 @@ use crate::entry::Apart;
 use crate::record::{self, Form, Parts};
 use crate::request;
 use crate::tier::Resident;
-use crate::types::Kind;
+use crate::types::{Kind, field_expiry};
 use crate::value::Value;
 
 impl Keyspace {
@@ -47,6 +47,8 @@ impl Keyspace {
             Effect::Expire { key, at } => self.expire(cx, (hash, key), *at),
             Effect::Delete { key, reason } => self.delete(cx, (hash, key), *reason),
             Effect::Rename { from, to } => self.rename(cx, from, (hash, to)),
+            Effect::Convert { key } => self.convert(cx, (hash, key)),
+            Effect::Swap(pair) => self.swap_databases(cx.pool, *pair),
             Effect::Flush => drop(self.clear(cx)),
         }
         if self.tracks_changes()
@@ -108,9 +110,7 @@ impl Keyspace {
         if let Some(at) = found {
             self.note_write(cx, (hash, key), at, written);
         }
-        if let Some(content) =
-            self.data.tiered.as_mut().and_then(|tiered| tiered.put(key, value, owned, expire_at_ms))
-        {
+        if let Some(content) = self.data.put_on_device(key, value, owned, expire_at_ms) {
             return self.put(cx, (hash, key), found, (content, Form::STRING), expire_at_ms, written);
         }
         if found.is_some_and(|at| self.overwrite(cx, (hash, at), value, expire_at_ms)) {
@@ -251,6 +251,23 @@ impl Keyspace {
         self.put_collection(cx, to, (kind, content), expire_at_ms, written);
     }
 
+    /// Converts a plain hash into an expiring one. Only a hash without an index is rewritten.
+    #[inline(never)]
+    fn convert(&mut self, cx: &Context<'_>, key: (u64, &[u8])) {
+        let Some(at) = self.locate(key.0, key.1) else { return };
+        let entry = self.data.entry(at);
+        let Ok(plain) = entry.fields(Kind::HASH) else { return };
+        let expire_at_ms = entry.expire_at_ms();
+        if !entry.table().is_some_and(Table::is_indexed) {
+            let fields = field_expiry::convert(plain.iter());
+            self.set_collection(cx, key, (Kind::EXPIRING_HASH, &fields), expire_at_ms);
+        } else if let Some(mut table) = self.take_table(cx, at, Kind::HASH) {
+            table.allow_expiry();
+            let content = Content::Apart(Apart::Table(table));
+            self.put_collection(cx, key, (Kind::EXPIRING_HASH, content), expire_at_ms, Written::Update);
+        }
+    }
+
     /// Edits a collection in place, unless it outgrows its record or has shrunk a lot.
     #[inline(never)]
     fn edit(
@@ -351,6 +368,7 @@ impl Keyspace {
         form: Form,
         written: Written,
     ) {
+        let key = &*self.data.database_map.physical_key(key);
         let write = client_write(cx, (hash, key), written);
         let miss_cost = write.map_or(MissCost::UNKNOWN, |write| cx.pool.meter().note_creation(&write));
         self.measured = miss_cost;
@@ -379,6 +397,7 @@ impl Keyspace {
         expire_at_ms: Option<u64>,
         form: Form,
     ) {
+        let key = &*self.data.database_map.physical_key(key);
         let entry = self.data.entry(at);
         let (rank, old_expiry, size_bytes) = (entry.rank(), entry.expire_at_ms(), entry.record_bytes());
         let miss_cost = entry.miss_cost();

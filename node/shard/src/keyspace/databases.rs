@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use predis_policy::Pool;
 use predis_types::{Database, TenantId};
 
 use super::Keyspace;
@@ -24,7 +25,7 @@ const SMALL_KEYS: usize = 1024;
 #[derive(Default)]
 pub(super) struct Databases(Option<Box<Several>>);
 
-/// The arrays are indexed by database number.
+/// The arrays are indexed by [physical](crate::database_map) number.
 #[derive(Default)]
 struct Several {
     /// The first database is not counted: it has whatever the others do not.
@@ -33,6 +34,8 @@ struct Several {
     other_keys: usize,
     /// The hashes of the keys, for each database that is listed.
     hashes: [Option<BTreeSet<u64>>; Database::COUNT],
+    /// Whether the name of a key has itself begun with a database's prefix. In the first database, it would name another key.
+    has_ambiguous_name: bool,
 }
 
 fn number_of(key: &[u8]) -> usize {
@@ -49,8 +52,9 @@ impl Several {
     }
 
     #[inline(never)]
-    fn add(&mut self, number: usize, hash: u64, total: usize) {
+    fn add(&mut self, number: usize, hash: u64, key: &[u8], total: usize) {
         if number != 0 {
+            self.has_ambiguous_name |= number_of(Database::split(key).1) != 0;
             self.stats[number].keys += 1;
             self.other_keys += 1;
         }
@@ -81,7 +85,7 @@ impl Databases {
     pub(super) fn add(&mut self, hash: u64, key: &[u8], total: usize) {
         let number = number_of(key);
         if number != 0 || self.0.is_some() {
-            self.0.get_or_insert_default().add(number, hash, total);
+            self.0.get_or_insert_default().add(number, hash, key, total);
         }
     }
 
@@ -116,17 +120,39 @@ impl Databases {
         }
     }
 
-    fn hashes(&self, database: Database) -> Option<&BTreeSet<u64>> {
-        self.0.as_ref()?.hashes[usize::from(database.number())].as_ref()
+    fn hashes(&self, physical: Database) -> Option<&BTreeSet<u64>> {
+        self.0.as_ref()?.hashes[usize::from(physical.number())].as_ref()
     }
 }
 
 impl Keyspace {
+    /// Returns the number that the records of a database have.
+    #[inline]
+    pub(crate) fn physical(&self, database: Database) -> Database {
+        self.data.database_map.physical(database)
+    }
+
+    /// Returns true if every key would keep a name of its own after [`Keyspace::swap_databases`].
+    pub(crate) fn can_swap_databases(&self) -> bool {
+        self.databases.0.as_ref().is_none_or(|several| !several.has_ambiguous_name)
+    }
+
+    /// Exchanges the keys of two databases, without visiting them.
+    #[cold]
+    pub(super) fn swap_databases(&mut self, pool: &Pool, pair: [Database; 2]) {
+        self.data.database_map.swap(pair);
+        self.watched.iter_mut().for_each(|watched| watched.swapped(pair));
+        if pair.contains(&Database::FIRST) {
+            self.restart_feeds(pool);
+        }
+    }
+
     /// Returns the number of keys in a database, including expired keys that have not been removed yet.
     pub(crate) fn len_of(&self, database: Database) -> usize {
+        let physical = self.physical(database);
         match &self.databases.0 {
-            Some(several) => several.len_of(usize::from(database.number()), self.len()),
-            None if database == Database::FIRST => self.len(),
+            Some(several) => several.len_of(usize::from(physical.number()), self.len()),
+            None if physical == Database::FIRST => self.len(),
             None => 0,
         }
     }
@@ -134,7 +160,7 @@ impl Keyspace {
     /// Returns how many keys a walk over a database visits.
     pub(crate) fn walk_len(&self, database: Database) -> usize {
         let len = self.len_of(database);
-        if len == 0 || self.databases.hashes(database).is_some() { len } else { self.len() }
+        if len == 0 || self.databases.hashes(self.physical(database)).is_some() { len } else { self.len() }
     }
 
     /// Lists the keys of a database that has become small since it had its first key. That visits the keys of all databases.
@@ -143,18 +169,19 @@ impl Keyspace {
         if self.walk_len(database) == len || len > self.len() / SMALL_SHARE {
             return;
         }
-        let keys = self.places().map(|at| self.entry(at).key());
-        let hashes: BTreeSet<u64> =
-            keys.filter(|key| Database::split(key).0 == database).map(|key| self.hash(key)).collect();
+        let physical = self.physical(database);
+        let keys =
+            self.places().map(|at| self.entry(at).key()).filter(|key| Database::split(key).0 == physical);
+        let hashes: BTreeSet<u64> = keys.map(|key| self.data.hasher.hash(key)).collect();
         if let Some(several) = self.databases.0.as_mut().filter(|_| hashes.len() == len) {
-            several.hashes[usize::from(database.number())] = Some(hashes);
+            several.hashes[usize::from(physical.number())] = Some(hashes);
         }
     }
 
     /// Returns about `limit` places from a position on, in no particular order. They include all keys of `database` up to the
     /// next position, and may include keys of other databases.
     pub(crate) fn scan(&self, database: Database, from: HashPosition, limit: usize) -> IndexPage {
-        let Some(hashes) = self.databases.hashes(database) else {
+        let Some(hashes) = self.databases.hashes(self.physical(database)) else {
             let is_empty = self.len_of(database) == 0;
             return if is_empty { IndexPage::default() } else { self.data.scan(from, limit) };
         };
@@ -169,7 +196,7 @@ impl Keyspace {
             }
             page.handles.extend(self.data.index.find(hash, |place| {
                 let key = self.entry(Place::from_bits(place)).key();
-                Database::split(key).0 == database && self.hash(key) == hash
+                Database::split(key).0 == self.physical(database) && self.data.hasher.hash(key) == hash
             }));
         }
         page
@@ -184,11 +211,21 @@ impl Keyspace {
             expiring: self.expiring.keys() - others.expiring,
             expire_at_sum_ms: self.expiring.sum_ms() - others.expire_at_sum_ms,
         };
-        all
+        let mut logical = all;
+        for (stats, database) in logical.iter_mut().zip(Database::all()) {
+            *stats = all[usize::from(self.physical(database).number())];
+        }
+        logical
     }
 }
 
 impl Shard {
+    /// Returns the swaps after which an empty shard stores a tenant's databases as this one does. Only then do the two agree on
+    /// the [position](Shard::position) of each key.
+    pub fn database_swaps(&self, tenant: TenantId) -> Vec<[Database; 2]> {
+        self.tenants.get(tenant).map(|keyspace| keyspace.data.database_map.swaps()).unwrap_or_default()
+    }
+
     /// Returns the statistics of each of a tenant's databases, indexed by database number.
     pub fn database_stats(&self, tenant: TenantId) -> [DatabaseStats; Database::COUNT] {
         self.tenants.get(tenant).map(|keyspace| keyspace.database_stats()).unwrap_or_default()

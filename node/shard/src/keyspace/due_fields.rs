@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Keyspace;
 use crate::context::Context;
-use crate::types::{Kind, field_expiry};
+use crate::types::Kind;
 
 /// Keys are identified by their 64-bit hashes, which take less memory. A collision would only leave the expiry of some fields to
 /// their next access. Times are those that keys expire by.
@@ -36,15 +36,20 @@ impl Keyspace {
     /// Records when the first field of a key expires.
     pub(crate) fn note_due_fields(&mut self, cx: &Context<'_>, hash: u64, key: &[u8]) {
         let Some(due) = &mut self.due_fields else { return };
-        if let Some(at_ms) = due.by_key.remove(&hash) {
+        let found = self.data.seek(hash, key);
+        let wall_ms = found.and_then(|(_, entry)| entry.fields(Kind::EXPIRING_HASH).ok()?.first_expiry_ms());
+        let new_ms = wall_ms.map(|wall_ms| wall_ms.saturating_add_signed(-cx.wall_ahead_ms));
+        let old_ms = match new_ms {
+            Some(at_ms) => due.by_key.insert(hash, at_ms),
+            None => due.by_key.remove(&hash),
+        };
+        if old_ms == new_ms {
+            return;
+        }
+        if let Some(at_ms) = old_ms {
             due.by_time.remove(&(at_ms, hash));
         }
-        let first =
-            self.data.seek(hash, key).and_then(|(_, entry)| entry.fields(Kind::EXPIRING_HASH).ok()?.at(0));
-        if let Some(wall_ms) = first.and_then(|(_, value)| field_expiry::split(Kind::EXPIRING_HASH, value).0)
-        {
-            let at_ms = wall_ms.saturating_add_signed(-cx.wall_ahead_ms);
-            due.by_key.insert(hash, at_ms);
+        if let Some(at_ms) = new_ms {
             due.by_time.insert((at_ms, hash));
             self.expiring.look_again(Some(at_ms.min(self.expiring.none_before_ms())));
         }
@@ -53,6 +58,6 @@ impl Keyspace {
     /// Returns a key that has an expired field.
     pub(crate) fn key_with_due_fields(&self, now_ms: u64) -> Option<Bytes> {
         let (_, hash) = self.due_fields.as_ref()?.by_time.first().filter(|(at_ms, _)| *at_ms < now_ms)?;
-        self.data.find_by_hash(*hash).map(|at| Bytes::copy_from_slice(self.entry(at).key()))
+        self.data.find_by_hash(*hash).map(|at| Bytes::copy_from_slice(&self.data.key(at)))
     }
 }

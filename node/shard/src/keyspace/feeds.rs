@@ -143,7 +143,7 @@ impl Feed {
         key: &[u8],
         is_dequeued: bool,
     ) -> Option<StoredDocument> {
-        let hash = data.hasher.hash(key);
+        let hash = data.hash(key);
         let entry =
             data.seek(hash, key).map(|(_, entry)| entry).filter(|entry| subscription.covers_type(*entry));
         let Some((entry, tracked)) = entry.zip(self.tracked.get_mut(&hash)) else {
@@ -218,13 +218,14 @@ impl Feeds {
         let (from, revision) = self.scan.unwrap_or((HashPosition::START, self.catalog.revision));
         let is_due = |number: u64| self.scanned_revision < number && number <= revision;
         let page = data.page(from, SCANNED_PER_STEP);
-        for entry in page.handles.into_iter().map(|bits| data.entry(Place::from_bits(bits))) {
-            let key = entry.key();
+        for at in page.handles.into_iter().map(Place::from_bits) {
+            let entry = data.entry(at);
+            let key = &*data.key(at);
             let covering = self.catalog.covering(key).filter(|subscription| subscription.covers_type(entry));
             for Subscription { id, revision, .. } in
                 covering.filter(|one| is_due(one.id) || is_due(one.revision))
             {
-                let hash = data.hasher.hash(key);
+                let hash = data.hash(key);
                 let feed = self.by_id.entry(*id).or_default();
                 if let Entry::Vacant(vacant) = feed.tracked.entry(hash) {
                     self.version += 1;
@@ -299,13 +300,15 @@ impl Keyspace {
         Some(feeds.catalog.clone())
     }
 
-    /// Begins a new epoch, because all keys are being removed.
+    /// Begins a new epoch, in which all keys are scanned again.
+    pub(super) fn restart_feeds(&mut self, pool: &Pool) {
+        self.feeds = self.remove_feeds(pool).map(|catalog| Box::new(Feeds::new(catalog)));
+    }
+
+    /// Begins a new epoch without a scan, because all keys are being removed.
     pub(super) fn reset_feeds(&mut self, pool: &Pool) {
-        self.feeds = self.remove_feeds(pool).map(|catalog| {
-            let mut feeds = Box::new(Feeds::new(catalog));
-            feeds.scanned_revision = feeds.catalog.revision;
-            feeds
-        });
+        self.restart_feeds(pool);
+        self.feeds.iter_mut().for_each(|feeds| feeds.scanned_revision = feeds.catalog.revision);
     }
 }
 
@@ -436,7 +439,7 @@ impl Shard {
         let Some((feeds, data)) = self.feeds_mut(tenant) else { return };
         let Some(feed) = feeds.by_id.get_mut(&id) else { return };
         for (key, size_bytes) in sizes {
-            let hash = data.hasher.hash(key);
+            let hash = data.hash(key);
             if feed.tracked.get(&hash).is_some_and(|tracked| tracked.charged_bytes > 0) {
                 feed.charge(pool, hash, TRACKING_BYTES + size_bytes);
             }

@@ -46,7 +46,7 @@ impl Shard {
 
     /// Returns the location of a key's string if the string is on the device.
     pub fn resident(&self, tenant: TenantId, key: &[u8]) -> Option<Resident> {
-        self.tenants.get(tenant)?.seek(self.hasher.hash(key), key)?.1.resident()
+        self.entry(tenant, key)?.resident()
     }
 
     /// Like [`Shard::demote`], for a string that the caller has fetched. The key must still hold that string.
@@ -92,6 +92,7 @@ impl Keyspace {
                 );
             }
             let is_listed = resident.is_some_and(|resident| tier.is_listed(resident));
+            let key = if self.is_renumbered() { self.key(at).into_owned().into() } else { key };
             met.push(Met { key, value_bytes, warmth, is_resident: resident.is_some(), is_listed });
         }
         if let Some(tiered) = &mut self.data.tiered {
@@ -112,8 +113,7 @@ impl Keyspace {
             return true;
         };
         let (value, expire_at_ms) = (entry.to_bytes(), entry.expire_at_ms());
-        let content =
-            self.data.tiered.as_mut().and_then(|tiered| tiered.put(key, &value, Some(&value), expire_at_ms));
+        let content = self.data.put_on_device(key, &value, Some(&value), expire_at_ms);
         content.map(|content| self.lay(cx, (key, at), content)).is_some()
     }
 

@@ -181,7 +181,9 @@ fn a_large_value_is_replicated_as_a_rename_once_all_members_know_that() {
     let elements: String = (0..2000).map(|at| format!(" {at} {at}")).collect();
     let string = format!("SET a {}", "v".repeat(5000));
     for add in ["HSET", "ZADD", "RPUSH"].map(|add| format!("{add} a{elements}")).into_iter().chain([string]) {
-        for (version, effect_count) in [(Tuning::RENAME_VERSION, 1), (Tuning::RENAME_VERSION - 1, 2)] {
+        for (version, effect_count) in
+            [(Tuning::RELATIVE_EFFECTS_VERSION, 1), (Tuning::RELATIVE_EFFECTS_VERSION - 1, 2)]
+        {
             let mut rig = Rig::new();
             rig.shard.tuning.set_metadata_version(version);
             rig.call(&add);
@@ -201,7 +203,7 @@ fn a_large_value_is_replicated_as_a_rename_once_all_members_know_that() {
             let mut replica = Rig::new();
             effects.iter().for_each(|effect| replica.shard.apply(&cx!(replica), &effect.borrowed(), None));
             assert!(rig.state().keys().eq(replica.state().keys()));
-            assert!(version < Tuning::RENAME_VERSION || rig.pool.used() == replica.pool.used());
+            assert!(version < Tuning::RELATIVE_EFFECTS_VERSION || rig.pool.used() == replica.pool.used());
         }
     }
 }

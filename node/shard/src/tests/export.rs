@@ -8,6 +8,7 @@ use predis_rdb::{Checksum, Dialect, Object, PieceSize, Reader, Record, aof::Comm
 use predis_resp::{Reply, parse_integer};
 use predis_types::{Database, Rng, SplitMix64, lock};
 
+use super::databases::swap;
 use super::rig::{Rig, START_MS, TENANT, cx};
 use crate::{CommandSink, RdbConverter, Snapshot, SnapshotError, SnapshotOptions};
 
@@ -116,6 +117,7 @@ fn replay(rig: &mut Rig, commands: Vec<Vec<Bytes>>) {
     for args in commands {
         match &args[0][..] {
             b"MULTI" | b"EXEC" => {}
+            b"SWAPDB" => rig.shard.replay(&cx!(rig), Database::FIRST, &args, &mut rig.effects).unwrap(),
             b"SELECT" => database = parse_integer(&args[1]).and_then(Database::new),
             _ => {
                 let replayed = rig.shard.replay(&cx!(rig), database.unwrap(), &args, &mut rig.effects);
@@ -157,6 +159,12 @@ const WRITES: &[&str] = &[
     "HDEL h# @",
     "HEXPIRE h# 10% FIELDS 2 % %",
     "HPERSIST h# FIELDS 1 %",
+    "HSET w# % & @",
+    "HSET w# % %",
+    "HDEL w# @",
+    "HEXPIRE w# 10% FIELDS 2 % %",
+    "RENAME w# w#",
+    "DEL w#",
     "XADD x# * f %",
     "XADD x# * f % g @ %",
     "XADD x# MAXLEN % * f %",
@@ -219,8 +227,15 @@ pub(super) fn write(rig: &mut Rig, rng: &mut SplitMix64, count: u64) {
 
 #[test]
 fn a_snapshot_and_its_feed_give_the_keys_under_any_writes() {
-    for seed in 0..24 {
+    for seed in 0..30 {
         let mut rng = SplitMix64::new(seed);
+        let write = |rig: &mut Rig, rng: &mut SplitMix64, count| {
+            write(rig, rng, count);
+            if seed >= 24 && (count > 100 || rng.below(8) == 0) {
+                swap(rig, [rng.below(3), rng.below(3)]);
+                rig.shard.end_change(TENANT);
+            }
+        };
         let mut rig = Rig::new();
         write(&mut rig, &mut rng, 1200);
         let at_start = dumped(&mut rig);
@@ -241,6 +256,19 @@ fn a_snapshot_and_its_feed_give_the_keys_under_any_writes() {
             assert_eq!(replicated[key], *value, "seed {seed}, {}", key.1.escape_ascii());
         }
     }
+}
+
+#[test]
+fn a_large_hash_is_renamed_and_converted_without_being_written_at_once() {
+    let mut rig = Rig::new();
+    rig.call(&(0..2_000).fold("HSET a".to_owned(), |line, name| line + &format!(" {name} v")));
+    let at_start = dumped(&mut rig);
+    let snapshot = rig.shard.begin_snapshot(&cx!(rig), SnapshotOptions { delays_writers: true, ..OPTIONS });
+    rig.script(&[("RENAME a b", "OK"), ("HEXPIRE b 9 FIELDS 1 7", "[:1]"), ("MOVE b 3", ":1")]);
+    assert!(rig.shard.snapshot_backlog_bytes() < 100);
+    let mut steps = 0;
+    assert!(parse(&finish(&mut rig, &snapshot, |_| steps += 1)) == at_start);
+    assert!(steps > 20, "{steps}");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn a_command_that_exceeds_one_change_or_reply_is_rejected_and_changes_nothing() 
 #[test]
 fn a_collection_of_any_size_is_renamed_once_all_members_know_renames() {
     let mut rig = filled();
-    rig.shard.tuning.set_metadata_version(Tuning::RENAME_VERSION);
+    rig.shard.tuning.set_metadata_version(Tuning::RELATIVE_EFFECTS_VERSION);
     rig.script(&[("RENAME list other", "OK"), ("LLEN other", &format!(":{LEN}")), ("MOVE zset 1", ":1")]);
 }
 

@@ -2,7 +2,9 @@
 
 mod budget;
 mod collections;
+mod databases;
 mod defragment;
+mod expiring_fields;
 mod export;
 mod generate;
 mod json;

@@ -59,6 +59,10 @@ impl Rig {
         }
     }
 
+    pub(crate) fn set_metadata_version(&self, version: u32) {
+        self.shard.tuning.set_metadata_version(version);
+    }
+
     /// Runs a command and keeps its effects.
     pub(super) fn run(&mut self, args: &[Bytes]) -> Reply {
         self.tick += 1;
@@ -73,7 +77,7 @@ impl Rig {
     /// Runs a line of words; `""` is the empty word.
     pub(crate) fn runs_long(&self, line: &str) -> bool {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        self.shard.estimate(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args))
+        self.shard.estimate(self.tenant, &self.shard.request(lookup(&args).unwrap(), &args), &self.effects)
             >= crate::LONG_WORK
     }
 
@@ -108,7 +112,7 @@ impl Rig {
 
     pub(super) fn expire(&mut self, limit: usize) -> usize {
         let cx = cx!(self);
-        self.shard.expire(&cx, limit, &|_| false, &mut self.effects)
+        self.shard.expire(&cx, limit, &|_| false, &mut self.effects).len()
     }
 
     pub(super) fn state(&self) -> State {
@@ -124,7 +128,7 @@ impl Rig {
 /// Everything a tenant has in a shard, checked to come in hash order.
 pub(super) fn state_of(shard: &Shard, tenant: TenantId) -> State {
     let page = shard.iterate(tenant, HashPosition::START, usize::MAX, u64::MAX).unwrap();
-    assert!(page.entries.is_sorted_by_key(|entry| shard.position(&entry.key)));
+    assert!(page.entries.is_sorted_by_key(|entry| shard.position(tenant, &entry.key)));
     assert_eq!((page.entries.len(), page.next), (shard.len(tenant), None));
     let entries = page
         .entries

@@ -8,6 +8,7 @@ use predis_types::{Rng, SplitMix64};
 
 use super::export::{random_write, write};
 use super::rig::{Rig, TENANT, cx};
+use crate::types::{Kind, field_expiry};
 use crate::{Cost, Effect, Effects, Evicted, HashPosition, Journal, UndoLog, Value};
 
 struct Tentative<'a>(&'a mut Effects, &'a mut UndoLog);
@@ -30,13 +31,21 @@ fn execute(rig: &mut Rig, log: &mut UndoLog, line: &str) {
 /// Returns all keys. The fields are sorted, because their order depends on how a collection is stored.
 fn contents(rig: &Rig) -> Vec<(Bytes, Value, Option<u64>)> {
     let page = rig.shard.iterate(TENANT, HashPosition::START, usize::MAX, u64::MAX).unwrap();
-    let sorted = |value: Value| {
-        let Value::Collection(kind, packed) = value else { return value };
+    let sorted = |key: &[u8], value: Value| {
+        let Value::Collection(mut kind, mut packed) = value else { return value };
+        // These hashes have an index, and may stay converted.
+        if key.starts_with(b"w") && kind == Kind::HASH {
+            kind = Kind::EXPIRING_HASH;
+            packed = field_expiry::convert(Unpack(&packed)).into();
+        }
         let mut fields: Vec<_> = Unpack(&packed).collect();
         fields.sort_unstable();
         Value::Collection(kind, predis_types::packed::pack(fields).into())
     };
-    page.entries.into_iter().map(|entry| (entry.key, sorted(entry.value), entry.expire_at_ms)).collect()
+    page.entries
+        .into_iter()
+        .map(|entry| (entry.key.clone(), sorted(&entry.key, entry.value), entry.expire_at_ms))
+        .collect()
 }
 
 fn assert_undone(rig: &mut Rig, replica: &mut Rig, lines: &[String]) {
@@ -183,7 +192,7 @@ fn a_locked_key_is_neither_evicted_nor_expired() {
         }
         assert!(was_chosen && !rig.shard.contains_key(TENANT, b"free"), "{policy:?}");
         rig.now_ms += 30;
-        assert_eq!(rig.shard.expire(&cx!(rig), 10, &is_locked, &mut rig.effects), 0);
+        assert_eq!(rig.shard.expire(&cx!(rig), 10, &is_locked, &mut rig.effects).len(), 0);
         assert_eq!(rig.evict(), 1, "{policy:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! DUMP and RESTORE: values of every type as [`predis_rdb`] has them.
 
 use predis_policy::History;
-use predis_rdb::{HashField, Object};
+use predis_rdb::{Dialect, HashEncoding, Object, Shape, dump_elements};
 use predis_resp::Reply;
 use predis_types::packed::pack_reserved;
 
@@ -20,31 +20,38 @@ pub(crate) fn dump(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
     let Some(at) = store.read(request.key()) else { return Ok(Reply::Null) };
     let entry = store.keyspace.entry(at);
     let Some(kind) = entry.form().kind() else {
-        return Ok(Reply::bulk(predis_rdb::dump(&Object::String(entry.value().to_vec()))));
+        let string = entry.value();
+        return Ok(Reply::bulk(dump_elements(Shape::String, string.len(), |out| out.string(string))));
     };
     let fields = entry.fields(kind)?;
     store.limits().change(kind).ensure_whole(fields)?;
     store.effects.record_work(fields.work());
-    let object = match kind {
-        Kind::LIST => Object::List(fields.iter().map(|(_, element)| element.to_vec()).collect()),
-        Kind::SET => Object::Set(fields.iter().map(|(member, _)| member.to_vec()).collect()),
-        Kind::SORTED_SET => Object::SortedSet(
-            fields
-                .range(0..usize::MAX)
-                .map(|(member, value)| (member.to_vec(), sorted_set::score(value)))
-                .collect(),
-        ),
-        Kind::STREAM => Object::Stream(stream::export(fields)),
-        Kind::JSON => Object::Json(json::text(fields)?),
+    let len = fields.len();
+    let size_bytes = fields.cost() as usize;
+    Ok(Reply::bulk(match kind {
+        Kind::LIST => dump_elements(Shape::List(len), size_bytes, |out| {
+            fields.range(0..len).for_each(|(_, element)| out.string(element))
+        }),
+        Kind::SET => dump_elements(Shape::Set(len), size_bytes, |out| {
+            fields.iter().for_each(|(member, _)| out.string(member))
+        }),
+        Kind::SORTED_SET => dump_elements(Shape::SortedSet(len), size_bytes, |out| {
+            fields.range(0..len).for_each(|(member, value)| out.scored(member, sorted_set::score(value)))
+        }),
+        Kind::STREAM => predis_rdb::dump(&Object::Stream(stream::export(fields))),
+        Kind::JSON => predis_rdb::dump(&Object::Json(json::text(fields)?)),
         _ => {
-            let fields = fields.iter().map(|(name, value)| {
-                let (expire_at_ms, value) = field_expiry::split(kind, value);
-                HashField { name: name.to_vec(), value: value.to_vec(), expire_at_ms }
-            });
-            Object::Hash(fields.collect())
+            let earliest_ms = if kind == Kind::HASH { None } else { fields.first_expiry_ms() };
+            let encoding = HashEncoding::new(earliest_ms, Dialect::Redis);
+            let hash = fields.timed(kind.order());
+            dump_elements(Shape::Hash(len, encoding), size_bytes, |out| {
+                fields.iter().for_each(|field| {
+                    let (expire_at_ms, value) = hash.split(field);
+                    out.field(encoding, field.0, value, expire_at_ms);
+                })
+            })
         }
-    };
-    Ok(Reply::bulk(predis_rdb::dump(&object)))
+    }))
 }
 
 /// The options of RESTORE.

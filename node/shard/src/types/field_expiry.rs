@@ -1,32 +1,27 @@
 //! Hashes whose fields expire. A hash becomes one with the first such field, and stays one.
 //!
-//! ```text
-//!   a field's value:  | when it expires, by the wall clock, 8 bytes; all ones: never | the user's value |
-//! ```
-//! So fields are ordered by their expiry. Those whose time has come are removed before a command looks at the hash.
+//! Fields that have expired are removed before a command looks at the hash.
 
 use predis_resp::{CommandId, Group, Reply};
 use predis_types::packed;
 
 use super::replies::removal;
 use super::{Kind, Type};
-use crate::collection::Order;
+use crate::collection::{Fields, NEVER, Order, Table, Timed, new_edit, put_timed, split_time};
 use crate::commands::{at_least, ensure, integer, word};
 use crate::error::CommandError;
 use crate::request::{Key, Request};
 use crate::shard::KeyFilter;
 use crate::store::Store;
-use crate::{Context, Journal, Shard};
+use crate::{Context, Effect, Journal, Shard};
 
 pub(super) const TYPE: Type = Type {
     name: "hash",
     encodings: ["listpackex", "hashtable"],
-    order: Order::Score,
+    order: Order::Expiry,
     group: Group::Hash,
     level: 6,
 };
-
-const NEVER: u64 = u64::MAX;
 
 /// The last moment that Redis takes.
 const LAST_MS: i64 = (1 << 48) - 1;
@@ -35,20 +30,27 @@ const LAST_MS: i64 = (1 << 48) - 1;
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
-/// When a field of a hash of either kind expires, and the user's value.
+/// Returns the expiry time and the user's value of a packed field, from a hash of either kind.
 #[inline]
 pub(crate) fn split(kind: Kind, value: &[u8]) -> (Option<u64>, &[u8]) {
-    match value.split_first_chunk().filter(|_| kind == Kind::EXPIRING_HASH) {
-        Some((at_ms, value)) => (Some(u64::from_be_bytes(*at_ms)).filter(|at_ms| *at_ms != NEVER), value),
-        None => (None, value),
-    }
+    if kind == Kind::EXPIRING_HASH { split_time(value) } else { (None, value) }
 }
 
-/// Fields by name, expiry and the user's value.
+/// Packs fields that are given by their name, expiry time and the user's value.
 pub(super) fn pack<'a>(fields: impl IntoIterator<Item = (&'a [u8], Option<u64>, &'a [u8])>) -> Vec<u8> {
-    let mut out = Vec::new();
-    for (name, at_ms, value) in fields {
-        packed::put((name, Some(&[&at_ms.unwrap_or(NEVER).to_be_bytes(), value].concat())), &mut out);
+    let mut out = new_edit();
+    fields.into_iter().for_each(|(name, at_ms, value)| put_timed(name, at_ms, value, &mut out));
+    out
+}
+
+/// Packs the fields of a plain hash, or of an edit of one, for an expiring hash.
+pub(crate) fn convert<'a, V: Into<Option<&'a [u8]>>>(plain: impl Iterator<Item = (&'a [u8], V)>) -> Vec<u8> {
+    let mut out = new_edit();
+    for (name, value) in plain {
+        match value.into() {
+            Some(value) => put_timed(name, None, value, &mut out),
+            None => packed::put((name, None), &mut out),
+        }
     }
     out
 }
@@ -56,34 +58,54 @@ pub(super) fn pack<'a>(fields: impl IntoIterator<Item = (&'a [u8], Option<u64>, 
 /// Of which kind a key's hash is, or would be, once the fields are gone whose time has come.
 #[inline]
 pub(crate) fn kind_of(store: &mut Store<'_>, key: Key<'_>) -> Kind {
-    if !store.keyspace.may_have_due_fields() {
-        return Kind::HASH;
-    }
-    // This fails if too many fields are due. They are then left to background expiry, and the command fails likewise.
-    if store.lookup_fields(key, Kind::EXPIRING_HASH).is_ok() {
+    if store.keyspace.may_have_due_fields() { kind_after_expiry(store, key) } else { Kind::HASH }
+}
+
+fn kind_after_expiry(store: &mut Store<'_>, key: Key<'_>) -> Kind {
+    let now_ms = store.wall_ms();
+    let Some(fields) = store.expiring_fields(key) else { return Kind::HASH };
+    // The lookup fails if too many fields are due. They are then left to background expiry, and the command fails likewise.
+    if is_due(fields, now_ms) && store.lookup_fields(key, Kind::EXPIRING_HASH).is_ok() {
         remove_due_of(store, key, usize::MAX);
+        return store.expiring_fields(key).map_or(Kind::HASH, |_| Kind::EXPIRING_HASH);
     }
-    if store.expiring_fields(key).is_some() { Kind::EXPIRING_HASH } else { Kind::HASH }
+    Kind::EXPIRING_HASH
+}
+
+/// Returns the unexpired fields of a hash of either kind, as [`Store::read_fields`] does.
+#[inline]
+pub(crate) fn read_hash<'s>(store: &'s mut Store<'_>, key: Key<'_>) -> Result<Timed<'s>, CommandError> {
+    let kind = kind_of(store, key);
+    Ok(store.read_fields(key, kind)?.timed(kind.order()))
+}
+
+/// Like [`read_hash`], but counts no hit or miss. It also returns the kind.
+#[inline]
+pub(super) fn lookup_hash<'s>(
+    store: &'s mut Store<'_>,
+    key: Key<'_>,
+) -> Result<(Kind, Timed<'s>), CommandError> {
+    let kind = kind_of(store, key);
+    Ok((kind, store.lookup_fields(key, kind)?.timed(kind.order())))
+}
+
+fn is_due(fields: Fields<'_>, now_ms: u64) -> bool {
+    fields.first_expiry_ms().is_some_and(|at_ms| at_ms < now_ms)
 }
 
 /// Whether a key has fields whose time has come.
 pub(crate) fn has_due(store: &mut Store<'_>, key: &[u8]) -> bool {
-    let (kind, now_ms) = (Kind::EXPIRING_HASH, store.wall_ms());
+    let now_ms = store.wall_ms();
     store.keyspace.may_have_due_fields()
-        && store
-            .expiring_fields(store.key(key))
-            .and_then(|fields| split(kind, fields.at(0)?.1).0)
-            .is_some_and(|at_ms| at_ms < now_ms)
+        && store.expiring_fields(store.key(key)).is_some_and(|fields| is_due(fields, now_ms))
 }
 
 fn remove_due_of(store: &mut Store<'_>, key: Key<'_>, limit: usize) -> usize {
-    let (kind, now_ms, limit) = (Kind::EXPIRING_HASH, store.wall_ms(), if store.frozen { 0 } else { limit });
+    let now_ms = store.wall_ms();
+    let limit = if store.frozen { 0 } else { limit };
     let Some(fields) = store.expiring_fields(key) else { return 0 };
-    let due = fields
-        .range(0..limit)
-        .take_while(|(_, value)| split(kind, value).0.is_some_and(|at_ms| at_ms < now_ms));
-    let edit = removal(due);
-    store.commit_edit(key, kind, &edit).unsigned_abs() as usize
+    let edit = removal(fields.expired(now_ms).take(limit));
+    store.commit_edit(key, Kind::EXPIRING_HASH, &edit).unsigned_abs() as usize
 }
 
 impl Shard {
@@ -91,7 +113,7 @@ impl Shard {
     /// tell these effects from the command's own.
     pub fn expire_fields_for(&mut self, cx: &Context<'_>, request: &Request<'_>, effects: &mut dyn Journal) {
         if request.command.group == Group::Hash && request.command.check_arity(request.args.len()).is_ok() {
-            self.with_store(cx, effects, |store| kind_of(store, request.key()));
+            self.with_store(cx, effects, |store| kind_of(store, store.keyspace.rehash(request).key()));
         }
     }
 }
@@ -122,28 +144,20 @@ pub(super) fn names<'a>(args: &'a [&'a [u8]], rule: &'static str) -> Result<&'a 
     Ok(&args[2..])
 }
 
-/// Writes fields that were packed by [`pack`]. A plain hash is converted first, which rewrites all of its fields.
+/// Writes fields that were packed by [`pack`]. A plain hash is converted first.
 pub(super) fn write_fields(store: &mut Store<'_>, key: Key<'_>, fields: &[u8]) -> Result<(), CommandError> {
     if let Some(entry) = store.lookup(key).map(|at| store.entry(at))
         && let Ok(plain) = entry.fields(Kind::HASH)
     {
-        store.limits().change(Kind::EXPIRING_HASH).ensure_whole(plain)?;
-        let converted = pack(plain.iter().map(|(name, value)| (name, None, value)));
-        store.set_fields(key, Kind::EXPIRING_HASH, &converted, entry.expire_at_ms())?;
+        // A hash without an index is small, so it is sent whole, which needs no work from the readers of pages.
+        if entry.table().is_some_and(Table::is_indexed) && store.tuning.allows_relative_effects() {
+            store.commit(key.hash, Effect::Convert { key: key.bytes }, None);
+        } else {
+            store.limits().change(Kind::EXPIRING_HASH).ensure_whole(plain)?;
+            store.set_fields(key, Kind::EXPIRING_HASH, &convert(plain.iter()), entry.expire_at_ms())?;
+        }
     }
     store.edit_packed(key, Kind::EXPIRING_HASH, fields).map(drop)
-}
-
-/// Sets or removes the expiry time of an existing field.
-fn set_expiry(
-    store: &mut Store<'_>,
-    key: Key<'_>,
-    name: &[u8],
-    at_ms: Option<u64>,
-) -> Result<(), CommandError> {
-    let kind = kind_of(store, key);
-    let field = pack(store.lookup_fields(key, kind)?.get(name).map(|old| (name, at_ms, split(kind, old).1)));
-    write_fields(store, key, &field)
 }
 
 /// Parses a field's expiry time, which is given in units of `unit_ms` after `base_ms`, and returns it as a Unix time in
@@ -160,19 +174,36 @@ pub(super) fn parse_time(
     if at_ms > LAST_MS as u64 { Err(CommandError::InvalidExpireTime(command)) } else { Ok(at_ms) }
 }
 
-/// Answers for each field what `act` makes of it and its expiry.
+/// What a command does to one field.
+enum FieldAction {
+    Keep,
+    Delete,
+    /// Sets or removes the expiry time.
+    Expire(Option<u64>),
+}
+
+/// Applies to each of the named fields what `decide` returns for its expiry time, and replies with the numbers that it returns.
 fn for_each(
     store: &mut Store<'_>,
     key: Key<'_>,
     names: &[&[u8]],
-    act: impl Fn(&mut Store<'_>, &[u8], Option<u64>) -> Result<i64, CommandError>,
+    decide: impl Fn(Option<u64>) -> (FieldAction, i64),
 ) -> Result<Reply, CommandError> {
-    let answers = names.iter().map(|name| {
-        let kind = kind_of(store, key);
-        let found = store.lookup_fields(key, kind)?.get(name).map(|value| split(kind, value).0);
-        found.map_or(Ok(NO_FIELD), |at_ms| act(store, name, at_ms)).map(Reply::Integer)
+    let replies = names.iter().map(|name| {
+        let (kind, hash) = lookup_hash(store, key)?;
+        let Some((old_ms, value)) = hash.get(name) else { return Ok(Reply::Integer(NO_FIELD)) };
+        let (action, reply) = decide(old_ms);
+        match action {
+            FieldAction::Keep => {}
+            FieldAction::Delete => drop(store.edit(key, kind, [(*name, None)])?),
+            FieldAction::Expire(at_ms) => {
+                let field = pack([(*name, at_ms, value)]);
+                write_fields(store, key, &field)?;
+            }
+        }
+        Ok(Reply::Integer(reply))
     });
-    answers.collect::<Result<_, _>>().map(Reply::Array)
+    replies.collect::<Result<_, _>>().map(Reply::Array)
 }
 
 /// The milliseconds of a command's unit, and from when on it counts.
@@ -199,14 +230,13 @@ pub(crate) fn expire(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
         &request.args[3 + usize::from(condition.is_some())..],
         "ERR Parameter `numFields` should be greater than 0",
     )?;
-    for_each(store, key, names, |store, name, old| {
-        if condition.is_some_and(|holds| !holds(old.unwrap_or(NEVER), at_ms)) {
-            Ok(0)
+    for_each(store, key, names, |old_ms| {
+        if condition.is_some_and(|holds| !holds(old_ms.unwrap_or(NEVER), at_ms)) {
+            (FieldAction::Keep, 0)
         } else if at_ms <= now_ms {
-            let kind = kind_of(store, key);
-            store.edit(key, kind, [(name, None)]).map(|_| 2)
+            (FieldAction::Delete, 2)
         } else {
-            set_expiry(store, key, name, Some(at_ms)).map(|()| 1)
+            (FieldAction::Expire(Some(at_ms)), 1)
         }
     })
 }
@@ -216,14 +246,16 @@ pub(super) const NO_COUNT: &str = "ERR Number of fields must be a positive integ
 /// `HTTL`, `HPTTL`, `HEXPIRETIME`, `HPEXPIRETIME key FIELDS numfields field [field ...]`
 pub(crate) fn ttl(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (unit_ms, base_ms) = scale(request.command.id, store.wall_ms());
-    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |_, _, at_ms| {
-        Ok(at_ms.map_or(NO_EXPIRY, |at_ms| at_ms.saturating_sub(base_ms).div_ceil(unit_ms) as i64))
+    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |at_ms| {
+        let time = at_ms.map(|at_ms| at_ms.saturating_sub(base_ms).div_ceil(unit_ms) as i64);
+        (FieldAction::Keep, time.unwrap_or(NO_EXPIRY))
     })
 }
 
 /// `HPERSIST key FIELDS numfields field [field ...]`
 pub(crate) fn persist(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |store, name, at_ms| {
-        at_ms.map_or(Ok(NO_EXPIRY), |_| set_expiry(store, request.key(), name, None).map(|()| 1))
+    for_each(store, request.key(), names(&request.args[2..], NO_COUNT)?, |at_ms| match at_ms {
+        Some(_) => (FieldAction::Expire(None), 1),
+        None => (FieldAction::Keep, NO_EXPIRY),
     })
 }

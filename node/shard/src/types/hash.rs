@@ -2,7 +2,7 @@
 
 use predis_resp::{Aggregate, CommandId, Group, IntegerText, Reply, WrongArity, parse_integer};
 
-use super::field_expiry::{self, kind_of, split};
+use super::field_expiry::{self, kind_of, lookup_hash, read_hash};
 use super::replies::{self, bulk, ensure_short};
 use super::{Kind, Type};
 use crate::collection::Order;
@@ -51,20 +51,17 @@ pub(crate) fn hstrlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
 
 /// `HLEN key`
 pub(crate) fn hlen(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let kind = kind_of(store, request.key());
-    Ok(length(store.read_fields(request.key(), kind)?.len()).into())
+    Ok(length(read_hash(store, request.key())?.fields.len()).into())
 }
 
 /// Reads the field that is named behind the key.
 fn value<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Option<&'s [u8]>, CommandError> {
-    let kind = kind_of(store, request.key());
-    Ok(store.read_fields(request.key(), kind)?.get(request.args[2]).map(|value| split(kind, value).1))
+    Ok(read_hash(store, request.key())?.value_of(request.args[2]))
 }
 
 /// The same before it is written: no hit and no miss.
 fn old_value<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<Option<&'s [u8]>, CommandError> {
-    let kind = kind_of(store, request.key());
-    Ok(store.lookup_fields(request.key(), kind)?.get(request.args[2]).map(|value| split(kind, value).1))
+    Ok(lookup_hash(store, request.key())?.1.value_of(request.args[2]))
 }
 
 /// Gives that field another value; when it expires does not change.
@@ -74,7 +71,7 @@ fn replace(store: &mut Store<'_>, request: &Request<'_>, value: &[u8]) -> Result
     if kind == Kind::HASH {
         return store.edit(key, kind, [(name, Some(value))]);
     }
-    let at_ms = store.lookup_fields(key, kind)?.get(name).and_then(|old| split(kind, old).0);
+    let at_ms = store.lookup_fields(key, kind)?.timed(kind.order()).get(name).and_then(|(at_ms, _)| at_ms);
     store.edit_packed(key, kind, &field_expiry::pack([(name, at_ms, value)]))
 }
 
@@ -130,10 +127,8 @@ pub(crate) fn hincrbyfloat(store: &mut Store<'_>, request: &Request<'_>) -> Resu
 
 /// `HMGET key field [field ...]`
 pub(crate) fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let kind = kind_of(store, request.key());
-    let fields = store.read_fields(request.key(), kind)?;
-    let values: Vec<Option<&[u8]>> =
-        request.args[2..].iter().map(|name| Some(split(kind, fields.get(name)?).1)).collect();
+    let hash = read_hash(store, request.key())?;
+    let values: Vec<Option<&[u8]>> = request.args[2..].iter().map(|name| hash.value_of(name)).collect();
     ensure_short(values.iter().flatten().map(|value| value.len()))?;
     Ok(Reply::Array(values.into_iter().map(|value| value.map_or(Reply::Null, bulk)).collect()))
 }
@@ -141,10 +136,8 @@ pub(crate) fn hmget(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
 /// `HGETALL key`, `HKEYS key`, `HVALS key`
 pub(crate) fn all<'s>(store: &'s mut Store<'_>, request: &Request<'_>) -> Result<ReplyRef<'s>, CommandError> {
     let kind = kind_of(store, request.key());
-    let fields = store
-        .walk_fields(request.key(), kind, usize::MAX)?
-        .iter()
-        .map(|(name, value)| (name, split(kind, value).1));
+    let hash = store.walk_fields(request.key(), kind, usize::MAX)?.timed(kind.order());
+    let fields = hash.fields.iter().map(|(name, value)| (name, hash.value(value)));
     Ok(match request.command.id {
         CommandId::Hkeys => ReplyRef::Strings(Aggregate::Array, fields.map(|(name, _)| name).collect()),
         CommandId::Hvals => ReplyRef::Strings(Aggregate::Array, fields.map(|(_, value)| value).collect()),
@@ -157,7 +150,7 @@ pub(crate) fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result
     let (count, with_values) = replies::draw_options(request, b"WITHVALUES")?;
     let kind = kind_of(store, request.key());
     replies::drawn(store, request.key(), kind, count, |(name, value)| {
-        if with_values { Reply::Array(vec![bulk(name), bulk(split(kind, value).1)]) } else { bulk(name) }
+        if with_values { Reply::Array(vec![bulk(name), bulk(value)]) } else { bulk(name) }
     })
 }
 
@@ -165,8 +158,8 @@ pub(crate) fn hrandfield(store: &mut Store<'_>, request: &Request<'_>) -> Result
 pub(crate) fn hscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let (kind, args) = (kind_of(store, request.key()), request.args);
     let Some(at) = (3..args.len()).step_by(2).find(|at| args[*at].eq_ignore_ascii_case(b"NOVALUES")) else {
-        return replies::scan(store, request, kind, |(name, value)| [name, split(kind, value).1].map(bulk));
+        return Ok(replies::scan(store, request, kind)?.into_reply(|(name, value)| [name, value].map(bulk)));
     };
     let args = &[&args[..at], &args[at + 1..]].concat();
-    replies::scan(store, &Request { args, ..*request }, kind, |(name, _)| [bulk(name)])
+    Ok(replies::scan(store, &Request { args, ..*request }, kind)?.into_reply(|(name, _)| [bulk(name)]))
 }

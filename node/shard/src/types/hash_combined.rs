@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use predis_resp::{CommandId, Reply, WrongArity, parse_integer};
 
 use super::Kind;
-use super::field_expiry::{self, NO_COUNT, kind_of, split};
+use super::field_expiry::{self, NO_COUNT, lookup_hash, read_hash};
 use super::replies::{bulk, ensure_short};
 use crate::commands::deadline::Unit;
 use crate::commands::{ensure, word};
@@ -116,13 +116,11 @@ fn values_reply(values: &[Option<&[u8]>]) -> Result<Reply, CommandError> {
 }
 
 /// Deletes fields and returns their values. A field that is named twice is missing the second time.
-fn take(store: &mut Store<'_>, key: Key<'_>, kind: Kind, names: &[&[u8]]) -> Result<Reply, CommandError> {
-    let fields = store.lookup_fields(key, kind)?;
+fn take(store: &mut Store<'_>, key: Key<'_>, names: &[&[u8]]) -> Result<Reply, CommandError> {
+    let (kind, hash) = lookup_hash(store, key)?;
     let mut taken = BTreeSet::new();
-    let values: Vec<Option<&[u8]>> = names
-        .iter()
-        .map(|name| fields.get(name).filter(|_| taken.insert(*name)).map(|value| split(kind, value).1))
-        .collect();
+    let values: Vec<Option<&[u8]>> =
+        names.iter().map(|name| hash.value_of(name).filter(|_| taken.insert(*name))).collect();
     let reply = values_reply(&values)?;
     store.edit(key, kind, taken.into_iter().map(|name| (name, None)))?;
     Ok(reply)
@@ -131,24 +129,21 @@ fn take(store: &mut Store<'_>, key: Key<'_>, kind: Kind, names: &[&[u8]]) -> Res
 /// `HGETDEL key FIELDS numfields field [field ...]`
 pub(crate) fn hgetdel(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let key = request.key();
-    let kind = kind_of(store, key);
     // Redis reports a wrong type before wrong arguments.
-    store.lookup_fields(key, kind)?;
-    take(store, key, kind, field_expiry::names(&request.args[2..], NO_COUNT)?)
+    lookup_hash(store, key)?;
+    take(store, key, field_expiry::names(&request.args[2..], NO_COUNT)?)
 }
 
 /// `HGETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] FIELDS numfields field [field ...]`
 pub(crate) fn hgetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
     let key = request.key();
     let now_ms = store.wall_ms();
-    let kind = kind_of(store, key);
-    let fields = store.read_fields(key, kind)?;
+    let hash = read_hash(store, key)?;
     let Arguments { expiry, fields: names, .. } = Arguments::parse(request, now_ms)?;
     if matches!(expiry, Expiry::At(at_ms) if at_ms <= now_ms) {
-        return take(store, key, kind, names);
+        return take(store, key, names);
     }
-    let values: Vec<Option<&[u8]>> =
-        names.iter().map(|name| Some(split(kind, fields.get(name)?).1)).collect();
+    let values: Vec<Option<&[u8]>> = names.iter().map(|name| hash.value_of(name)).collect();
     let reply = values_reply(&values)?;
     let new_ms = match expiry {
         Expiry::Keep => return Ok(reply),
@@ -157,7 +152,7 @@ pub(crate) fn hgetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     };
     let distinct: BTreeSet<&[u8]> = names.iter().copied().collect();
     let changed = field_expiry::pack(distinct.into_iter().filter_map(|name| {
-        let (old_ms, value) = split(kind, fields.get(name)?);
+        let (old_ms, value) = hash.get(name)?;
         (old_ms.is_some() || new_ms.is_some()).then_some((name, new_ms, value))
     }));
     if !changed.is_empty() {
@@ -172,8 +167,7 @@ pub(crate) fn hsetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     let now_ms = store.wall_ms();
     let Arguments { expiry, condition, fields } = Arguments::parse(request, now_ms)?;
     let (pairs, _) = fields.as_chunks::<2>();
-    let kind = kind_of(store, key);
-    let existing = store.lookup_fields(key, kind)?;
+    let (kind, existing) = lookup_hash(store, key)?;
     let exists = |[name, _]: &[&[u8]; 2]| existing.get(name).is_some();
     let is_allowed = match condition {
         None => true,
@@ -192,7 +186,7 @@ pub(crate) fn hsetex(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
         store.edit(key, kind, pairs.iter().map(|[name, value]| (*name, Some(*value))))?;
     } else {
         let packed = field_expiry::pack(pairs.iter().map(|[name, value]| {
-            let old_ms = || split(kind, existing.get(name)?).0;
+            let old_ms = || existing.get(name)?.0;
             (*name, if expiry == Expiry::Keep { old_ms() } else { future_ms }, *value)
         }));
         field_expiry::write_fields(store, key, &packed)?;

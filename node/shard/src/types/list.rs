@@ -12,6 +12,7 @@ use super::{Kind, Type};
 use crate::collection::{Fields, Limit, Order, Pair, new_edit};
 use crate::commands::{at_least, ensure, integer, length, next, word};
 use crate::error::CommandError;
+use crate::estimate::LONG_WORK;
 use crate::request::{Key, Request};
 use crate::responder::{ReplyRef, Responder};
 use crate::store::Store;
@@ -268,9 +269,16 @@ pub(crate) fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     Ok(length(len + 1).into())
 }
 
-/// `LPOS key element [RANK rank] [COUNT count] [MAXLEN len]`
-pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (mut options, mut rank, mut count, mut max_len) = (&request.args[3..], 1, None, 0);
+/// The options of LPOS.
+struct Search {
+    /// The number of the first match to return. A negative one counts from the tail.
+    rank: i64,
+    count: Option<usize>,
+    max_len: usize,
+}
+
+fn parse_search(mut options: &[&[u8]]) -> Result<Search, CommandError> {
+    let (mut rank, mut count, mut max_len) = (1, None, 0);
     while let Ok(option) = next(&mut options) {
         match (&*word(option), next(&mut options)?) {
             (b"RANK", number) => rank = integer(number)?,
@@ -288,6 +296,35 @@ pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
              negative to start from the end of the list",
         )?;
     }
+    Ok(Search { rank, count, max_len })
+}
+
+/// Returns about how many elements an LPOS, LREM or LINSERT visits. In a long list, it looks whether the search ends among the
+/// first elements, because that takes less time than running the command as a long one.
+pub(crate) fn searched_len(list: Fields<'_>, request: &Request<'_>) -> usize {
+    const PROBED_ELEMENTS: usize = 2048;
+    let parse = || match (request.command.id, request.args) {
+        _ if list.len() < LONG_WORK => None,
+        (CommandId::Lpos, [_, _, element, options @ ..]) => Some((*element, parse_search(options).ok()?)),
+        (CommandId::Lrem, [_, _, count, element]) => {
+            let rank = integer(count).ok().filter(|count| *count != 0)?;
+            Some((*element, Search { rank, count: None, max_len: 0 }))
+        }
+        (CommandId::Linsert, [_, _, _, pivot, _]) => {
+            Some((*pivot, Search { rank: 1, count: None, max_len: 0 }))
+        }
+        _ => None,
+    };
+    let Some((wanted, Search { rank, count, max_len })) = parse() else { return list.len() };
+    let len = list.len().min(most(max_len));
+    let last_match = (rank.unsigned_abs() as usize - 1).saturating_add(count.map_or(1, most) - 1);
+    let probed = walk(list, rank < 0).take(len.min(PROBED_ELEMENTS));
+    if probed.filter(|(_, element)| *element == wanted).nth(last_match).is_some() { 0 } else { len }
+}
+
+/// `LPOS key element [RANK rank] [COUNT count] [MAXLEN len]`
+pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
+    let Search { rank, count, max_len } = parse_search(&request.args[3..])?;
     let limit = store.limits().reply();
     let list = store.read_fields(request.key(), LIST)?;
     let (len, mut seen) = (list.len(), 0);

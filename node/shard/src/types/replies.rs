@@ -55,7 +55,8 @@ pub(super) fn drawn(
     let drawn =
         if may_repeat { fields.draws(seed).take(wanted).collect() } else { fields.sample(wanted, seed) };
     ensure_short(drawn.iter().map(|(name, value)| name.len() + value.len()))?;
-    let mut said = drawn.into_iter().map(say);
+    let timed = fields.timed(kind.order());
+    let mut said = drawn.into_iter().map(|(name, value)| say((name, timed.value(value))));
     Ok(if count.is_some() { Reply::Array(said.collect()) } else { said.next().unwrap_or(Reply::Null) })
 }
 
@@ -69,13 +70,29 @@ pub(super) fn remove(
     Ok(Reply::Integer(-grown))
 }
 
-/// `key cursor [MATCH pattern] [COUNT count]`; `say` makes the replies of a field.
-pub(super) fn scan<const N: usize>(
-    store: &mut Store<'_>,
+/// The result of one call of HSCAN, SSCAN or ZSCAN.
+pub(super) struct Scanned<'a> {
+    /// The fields that match the pattern, without their expiry times.
+    pub(super) fields: Vec<Pair<'a>>,
+    /// Whether this one call has visited the whole collection.
+    pub(super) is_whole: bool,
+    next: HashPosition,
+}
+
+impl Scanned<'_> {
+    /// Returns the reply, in which `say` gives the elements for each field.
+    pub(super) fn into_reply<const N: usize>(self, say: impl Fn(Pair<'_>) -> [Reply; N]) -> Reply {
+        let elements = self.fields.into_iter().flat_map(say).collect();
+        Reply::Array(vec![Reply::bulk(self.next.bits().to_string()), Reply::Array(elements)])
+    }
+}
+
+/// `key cursor [MATCH pattern] [COUNT count]`
+pub(super) fn scan<'s>(
+    store: &'s mut Store<'_>,
     request: &Request<'_>,
     kind: Kind,
-    say: impl Fn(Pair<'_>) -> [Reply; N],
-) -> Result<Reply, CommandError> {
+) -> Result<Scanned<'s>, CommandError> {
     let cursor = std::str::from_utf8(request.args[2]).ok().and_then(|text| text.parse().ok());
     let from = cursor.and_then(HashPosition::from_bits).ok_or(CommandError::Other("ERR invalid cursor"))?;
     // Redis reads no options for a key that is not there.
@@ -84,15 +101,12 @@ pub(super) fn scan<const N: usize>(
     let ScanOptions { pattern, count, type_name: None } = ScanOptions::read(&options)? else {
         return Err(CommandError::Syntax);
     };
-    let (mut page, next) = store.walk_fields(request.key(), kind, count)?.scan(from, count);
-    if kind == Kind::SET && from == HashPosition::START && next.is_none() {
-        super::set::sort_if_integers(&mut page, |(member, _)| member);
-    }
-    let found = page
-        .into_iter()
-        .filter(|(name, _)| pattern.as_ref().is_none_or(|pattern| key_matches(pattern, name)));
-    let next = next.unwrap_or(HashPosition::START).bits().to_string();
-    Ok(Reply::Array(vec![Reply::bulk(next), Reply::Array(found.flat_map(say).collect())]))
+    let timed = store.walk_fields(request.key(), kind, count)?.timed(kind.order());
+    let (mut fields, next) = timed.fields.scan(from, count);
+    fields.retain(|(name, _)| pattern.as_ref().is_none_or(|pattern| key_matches(pattern, name)));
+    fields.iter_mut().for_each(|(_, value)| *value = timed.value(value));
+    let is_whole = from == HashPosition::START && next.is_none();
+    Ok(Scanned { fields, is_whole, next: next.unwrap_or(HashPosition::START) })
 }
 
 /// A key as its users name it.

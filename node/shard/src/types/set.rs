@@ -6,7 +6,7 @@ use predis_types::packed::{Field, pack};
 use super::replies::{self, bulk};
 use super::{Kind, Type};
 use crate::arena::Place;
-use crate::collection::{self, Fields, MAX_FIELDS, Order};
+use crate::collection::{self, Fields, MAX_COMPACT_LEN, MAX_FIELDS, Order};
 use crate::commands::{at_least, ensure, length, next, word};
 use crate::error::CommandError;
 use crate::keyspace::Keyspace;
@@ -23,9 +23,6 @@ pub(super) const TYPE: Type = Type {
 };
 
 const SET: Kind = Kind::SET;
-
-/// Up to so many integers come in order, as Redis has them.
-const SORTED_INTEGERS: usize = 512;
 
 /// The most [work](collection::work) of combining sets.
 pub(super) const MAX_WORK: usize = 3 * MAX_FIELDS;
@@ -50,7 +47,11 @@ pub(crate) fn sismember(store: &mut Store<'_>, request: &Request<'_>) -> Result<
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn sscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    replies::scan(store, request, SET, |(member, _)| [bulk(member)])
+    let mut scanned = replies::scan(store, request, SET)?;
+    if scanned.is_whole {
+        sort_if_integers(&mut scanned.fields, |(member, _)| member);
+    }
+    Ok(scanned.into_reply(|(member, _)| [bulk(member)]))
 }
 
 fn field(member: &[u8]) -> Field<'_> {
@@ -126,22 +127,26 @@ pub(crate) fn srandmember(store: &mut Store<'_>, request: &Request<'_>) -> Resul
 /// Returns the number of members that all collections have, and the work of counting them. It stops at `limit`, unless that is 0.
 pub(super) fn count_common(mut sets: Vec<Fields<'_>>, limit: usize) -> Result<(usize, usize), CommandError> {
     sets.sort_by_cached_key(|set| set.len());
+    let mut finders: Vec<_> = sets[1..].iter().map(|set| set.finder(sets[0])).collect();
     let mut count = 0;
     let mut work = 0;
-    'members: for member in members(sets[0]) {
-        for (position, set) in sets.iter().enumerate() {
-            work += collection::work(member.len());
-            ensure(work <= MAX_WORK, TOO_MANY)?;
-            if position > 0 && set.get(member).is_none() {
-                continue 'members;
+    for member in members(sets[0]) {
+        let found_in = finders.iter_mut().map(|has| has(member)).take_while(|is_found| *is_found).count();
+        work += collection::work(member.len()) * sets.len().min(found_in + 2);
+        ensure(work <= MAX_WORK, TOO_MANY)?;
+        if found_in == finders.len() {
+            count += 1;
+            if count == limit {
+                break;
             }
-        }
-        count += 1;
-        if count == limit {
-            break;
         }
     }
     Ok((count, work))
+}
+
+/// Returns true if the first key is named again, which makes a difference empty.
+pub(crate) fn repeats_first<'k>(mut keys: impl Iterator<Item = &'k [u8]>) -> bool {
+    keys.next().is_some_and(|first| keys.any(|key| key == first))
 }
 
 /// Looks up the keys of sets as a read does.
@@ -182,14 +187,15 @@ fn combine<'s>(
     if is_common {
         sets.sort_by_cached_key(|set| set.len());
     }
-    if !is_common && keys[1..].contains(&keys[0]) {
+    if !is_common && repeats_first(keys.iter().copied()) {
         return Ok(Vec::new());
     }
     spend(sets[0].work())?;
     let mut left: Vec<&[u8]> = members(sets[0]).collect();
     for set in &sets[1..] {
         spend(left.iter().map(|member| collection::work(member.len())).sum())?;
-        left.retain(|member| set.get(member).is_some() == is_common);
+        let mut has = set.finder(sets[0]);
+        left.retain(|member| has(member) == is_common);
     }
     Ok(left)
 }
@@ -197,7 +203,7 @@ fn combine<'s>(
 /// Sorts the members of a small set of integers by value, which is the order that Redis keeps them in.
 pub(super) fn sort_if_integers<T>(members: &mut [T], text: impl Fn(&T) -> &[u8]) {
     let value = |member: &T| parse_integer(text(member));
-    if members.len() <= SORTED_INTEGERS && members.iter().all(|member| value(member).is_some()) {
+    if members.len() <= MAX_COMPACT_LEN && members.iter().all(|member| value(member).is_some()) {
         members.sort_by_cached_key(value);
     }
 }
@@ -268,6 +274,29 @@ mod tests {
             ("SINTERCARD 2 s none", ":0"),
             ("SINTERCARD 2 none z", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
         ]);
+    }
+
+    #[test]
+    fn sets_of_every_form_are_combined() {
+        // The sizes are those of a leaf, two compact tables and a table with a hash index.
+        let sets = [(7, 50), (2, 400), (3, 300), (5, 2000)];
+        let mut rig = Rig::new();
+        for (step, len) in sets {
+            let members: String = (0..len).map(|number| format!(" {}", number * step)).collect();
+            rig.call(&format!("SADD s{step}{members}"));
+        }
+        for ((step, len), (other, other_len)) in
+            sets.into_iter().flat_map(|set| sets.map(|other| (set, other)))
+        {
+            let members = (0..len).map(|number| number * step);
+            let common = members.filter(|member| member % other == 0 && member / other < other_len).count();
+            rig.script(&[
+                (&format!("SINTERCARD 2 s{step} s{other}"), &format!(":{common}")),
+                (&format!("SINTERSTORE to s{step} s{other} s{step}"), &format!(":{common}")),
+                (&format!("SDIFFSTORE to s{step} none s{other}"), &format!(":{}", len - common)),
+                (&format!("ZDIFFSTORE to 2 s{step} s{other}"), &format!(":{}", len - common)),
+            ]);
+        }
     }
 
     #[test]

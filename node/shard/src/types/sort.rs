@@ -107,9 +107,7 @@ fn named(store: &mut Store<'_>, database: Database, pattern: &[u8], element: &By
     let name = [&database.stored(head), &element[..], tail].concat();
     let key = store.key(&name);
     if let Some(field) = field {
-        let kind = field_expiry::kind_of(store, key);
-        let value = store.read_fields(key, kind).ok()?.get(field)?;
-        return Some(Bytes::copy_from_slice(field_expiry::split(kind, value).1));
+        return field_expiry::read_hash(store, key).ok()?.value_of(field).map(Bytes::copy_from_slice);
     }
     store.keyspace.fetch_from_device([key.bytes].into_iter()).ok()?;
     store

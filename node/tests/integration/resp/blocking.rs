@@ -60,6 +60,43 @@ async fn a_blocked_group_reader_fails_when_its_stream_expires_and_a_plain_reader
 }
 
 #[tokio::test]
+async fn a_blocked_group_reader_fails_when_its_stream_is_evicted() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    client.call("XGROUP CREATE k group $ MKSTREAM").await;
+    let mut member = waiting(&rig, "XREADGROUP GROUP group member BLOCK 0 STREAMS k >").await;
+    assert_eq!(client.call("CONFIG SET maxmemory 1mb").await, Reply::ok());
+    for number in 0..40 {
+        rig.clock.advance_ms(100);
+        client.call(&format!("SETRANGE {{k}}{number} 100000 x")).await;
+    }
+    assert!(text_of(&member.reply().await).starts_with("NOGROUP"));
+}
+
+#[tokio::test]
+async fn info_counts_each_key_that_clients_are_blocked_on_once() {
+    let rig = Rig::new().await;
+    let mut client = rig.client();
+    client.call("XGROUP CREATE s group $ MKSTREAM").await;
+    let mut blocked = Vec::new();
+    for line in [
+        "BLPOP {k}a {k}b {k}a 0",
+        "BLPOP {k}a 0",
+        "XREAD BLOCK 0 STREAMS s $",
+        "XREADGROUP GROUP group member BLOCK 0 STREAMS s >",
+    ] {
+        blocked.push(waiting(&rig, line).await);
+    }
+    for (line, total, on_no_key) in
+        [("PING", 3, 1), ("RPUSH {k}b 1", 2, 1), ("DEL s", 2, 0), ("XADD s 1 f v", 1, 0)]
+    {
+        client.call(line).await;
+        let expected = format!("total_blocking_keys:{total}\r\ntotal_blocking_keys_on_nokey:{on_no_key}\r\n");
+        assert!(text_of(&client.call("INFO clients").await).contains(&expected), "after {line}");
+    }
+}
+
+#[tokio::test]
 async fn databases_keep_apart() {
     let rig = Rig::new().await;
     let (mut first, mut ninth) = (waiting(&rig, "BLPOP k 0").await, rig.client());

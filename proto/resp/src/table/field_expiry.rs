@@ -8,7 +8,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .syntax("key seconds:integer [NX | XX | GT | LT] FIELDS <numfields:integer field...>")
         .summary("Sets the time to live of hash fields in seconds")
         .complexity("O(log N) for each element")
-        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .retry(Retry::Ambiguous),
@@ -16,7 +16,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .syntax("key milliseconds:integer [NX | XX | GT | LT] FIELDS <numfields:integer field...>")
         .summary("Sets the time to live of hash fields in milliseconds")
         .complexity("O(log N) for each element")
-        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .retry(Retry::Ambiguous),
@@ -24,7 +24,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .syntax("key unix-seconds:unix-time [NX | XX | GT | LT] FIELDS <numfields:integer field...>")
         .summary("Sets the expiration time of hash fields as a Unix time in seconds")
         .complexity("O(log N) for each element")
-        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .retry(Retry::Ambiguous),
@@ -32,7 +32,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .syntax("key unix-milliseconds:unix-time [NX | XX | GT | LT] FIELDS <numfields:integer field...>")
         .summary("Sets the expiration time of hash fields as a Unix time in milliseconds")
         .complexity("O(log N) for each element")
-        .flags(&[Flag::Write, Flag::Denyoom, Flag::Fast])
+        .flags(&[Flag::Write, Flag::Fast])
         .categories(&[Category::Hash])
         .key(1, &[KeyFlag::Rw, KeyFlag::Update])
         .retry(Retry::Ambiguous),

@@ -1,13 +1,12 @@
 //! The INFO sections on the node's state: server, clients, replication, cpu and cluster.
 
 use super::{Fields, OtherNodes, Request};
-use crate::clients::session::{BufferUsage, ListenerKind};
+use crate::clients::session::ListenerKind;
 use crate::commands::modules::{MODULES, Module};
 use crate::commands::{cluster, connection, parameters, replication};
 use crate::stats::process;
 use predis_script::REDIS_VERSION;
 use predis_types::mix64;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
@@ -61,21 +60,15 @@ pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
     let all_clients = request.server.client_count() as u64;
     fields.put("connected_clients", if request.has_cluster_scope() { all_clients } else { tenant_clients });
     fields.put("maxclients", request.server.max_clients());
-    let sessions = crate::commands::client::visible_sessions(request);
-    fields.put("blocked_clients", sessions.iter().filter(|session| session.is_blocked()).count());
-    let blocking_keys =
-        |filter| request.server.context.engine.executor.blocking_keys(request.session.tenant(), filter);
-    fields.put("total_blocking_keys", blocking_keys(|_| true));
-    fields.put(
-        "total_blocking_keys_on_nokey",
-        blocking_keys(|spec| spec.id == predis_resp::CommandId::Xreadgroup),
-    );
-    fields.put("pubsub_clients", sessions.iter().filter(|session| session.client_type() == "pubsub").count());
-    let largest = |buffer: fn(&BufferUsage) -> &AtomicU64| {
-        sessions.iter().map(|session| buffer(&session.buffered).load(Relaxed)).max().unwrap_or(0)
-    };
-    fields.put("client_recent_max_input_buffer", largest(|usage| &usage.query));
-    fields.put("client_recent_max_output_buffer", largest(|usage| &usage.output));
+    let tenant = request.session.tenant();
+    let clients = request.server.clients.summary((!request.has_cluster_scope()).then_some(tenant));
+    fields.put("blocked_clients", clients.blocked);
+    let blocking_keys = request.server.context.engine.executor.blocking_keys(tenant);
+    fields.put("total_blocking_keys", blocking_keys.total);
+    fields.put("total_blocking_keys_on_nokey", blocking_keys.with_group_readers);
+    fields.put("pubsub_clients", clients.subscribers);
+    fields.put("client_recent_max_input_buffer", clients.max_input_bytes);
+    fields.put("client_recent_max_output_buffer", clients.max_output_bytes);
     if request.has_cluster_scope() {
         fields.put("tracking_clients", request.server.context.tracking.client_count());
     }

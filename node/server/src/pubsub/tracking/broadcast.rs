@@ -43,7 +43,7 @@ pub(crate) struct RemoteTracking {
     last_replies: Mutex<BTreeMap<TenantId, Vec<NoteAnswer>>>,
 }
 
-/// Returns the keys that `effects` changed, or an empty list if they include a flush, which changes all keys.
+/// Returns the keys that `effects` changed, or an empty list if they may have changed any key.
 pub(super) fn changed_keys(effects: &Effects) -> Vec<Bytes> {
     predis_shard::changed_keys(effects.as_slice()).unwrap_or_default()
 }
@@ -113,11 +113,10 @@ impl Tracking {
         keys: &[Bytes],
         is_recipient: impl Fn(u64, &TrackingClient) -> bool,
     ) {
-        for (&id, client) in self.clients.load().iter() {
+        for (id, client, prefixes) in self.clients().broadcasting() {
             if client.tenant != tenant || !is_recipient(id, client) {
                 continue;
             }
-            let Some(prefixes) = &client.mode.broadcast else { continue };
             if keys.is_empty() {
                 client.invalidate(id, None);
             }
@@ -141,9 +140,9 @@ impl Tracking {
     /// Returns the BCAST prefixes of this node's proxy clients, truncated for sending to other nodes.
     fn proxy_client_prefixes(&self) -> BTreeMap<TenantId, BTreeSet<Bytes>> {
         let mut by_tenant: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        let clients = self.clients.load();
-        for client in clients.values().filter(|client| client.session.listener == ListenerKind::Proxy) {
-            for prefix in client.mode.broadcast.iter().flatten() {
+        let clients = self.clients();
+        for (_, client, prefixes) in clients.broadcasting() {
+            for prefix in prefixes.iter().filter(|_| client.session.listener == ListenerKind::Proxy) {
                 let truncated = prefix.slice(..prefix.len().min(MAX_REMOTE_PREFIX_BYTES));
                 by_tenant.entry(client.tenant).or_default().insert(truncated);
             }

@@ -111,9 +111,10 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
     ensure(!search.any || search.count.is_some(), "ERR the ANY argument requires COUNT argument")?;
 
     let (count, mut seen) = (search.count.unwrap_or(usize::MAX), 0);
-    let rank = |hash: u64| set.rank(|(_, value)| score(value) < hash as f64);
-    let near =
-        shape.cover(centre).into_iter().flat_map(|hashes| set.range(rank(hashes.start)..rank(hashes.end)));
+    let near = shape.cover(centre).into_iter().flat_map(|hashes| {
+        let first = set.rank(|(_, value)| score(value) < hashes.start as f64);
+        set.range(first..usize::MAX).take_while(move |(_, value)| score(value) < hashes.end as f64)
+    });
     let is_inside = shape.around(centre);
     let within = near.inspect(|_| seen += 1).filter_map(|(member, value)| {
         let point = Point::of(score(value) as u64);

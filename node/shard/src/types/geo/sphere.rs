@@ -20,17 +20,29 @@ pub(super) enum Shape {
     Box { width: f64, height: f64 },
 }
 
+/// Mask number `n` selects every other group of 2^`n` bits.
+const GROUPS: [u64; 6] = [
+    0x5555_5555_5555_5555,
+    0x3333_3333_3333_3333,
+    0x0f0f_0f0f_0f0f_0f0f,
+    0x00ff_00ff_00ff_00ff,
+    0x0000_ffff_0000_ffff,
+    0x0000_0000_ffff_ffff,
+];
+
+/// A shape is widened by this many degrees, so that only the exact test decides about a point at its edge.
+const MARGIN: f64 = 1e-6;
+
 fn interleave(x: u64, y: u64) -> u64 {
-    (0..BITS).fold(0, |hash, bit| hash | (x >> bit & 1) << (2 * bit + 1) | (y >> bit & 1) << (2 * bit))
+    let spread = |cell: u64| {
+        (0..5).rev().fold(cell & ((1 << BITS) - 1), |bits, step| (bits | bits << (1 << step)) & GROUPS[step])
+    };
+    spread(x) << 1 | spread(y)
 }
 
 /// Returns the bits at even positions, moved together.
 fn even_bits(bits: u64) -> u64 {
-    let masks =
-        [0x3333_3333_3333_3333, 0x0f0f_0f0f_0f0f_0f0f, 0x00ff_00ff_00ff_00ff, 0xffff_0000_ffff, 0xffff_ffff];
-    (0..)
-        .zip(masks)
-        .fold(bits & 0x5555_5555_5555_5555, |bits, (step, mask)| (bits | bits >> (1 << step)) & mask)
+    (0..5).fold(bits & GROUPS[0], |bits, step| (bits | bits >> (1 << step)) & GROUPS[step + 1])
 }
 
 fn cell(degrees: f64, most: f64) -> u64 {
@@ -62,8 +74,7 @@ impl Point {
 impl Shape {
     /// Returns a function that tells whether a point is inside the shape.
     pub(super) fn around(self, centre: Point) -> impl Fn(Point) -> bool {
-        // The margin leaves points at the edge to the exact test.
-        let [east, north] = self.reach(centre).map(|degrees| degrees + 1e-6);
+        let [east, north] = self.reach(centre).map(|degrees| degrees + MARGIN);
         move |point| {
             let across = (point.longitude - centre.longitude).abs();
             let is_near = (point.latitude - centre.latitude).abs() <= north
@@ -94,15 +105,25 @@ impl Shape {
         [2.0 * (east_m / earth::RADIUS_M / 2.0 / narrowest).min(1.0).asin().to_degrees(), north]
     }
 
-    /// The geohashes of up to nine cells that cover it, the centre's first.
+    /// Returns the geohashes of up to nine cells that cover the shape, the centre's first.
     pub(super) fn cover(self, centre: Point) -> Vec<Range<u64>> {
         let [east, north] = self.reach(centre);
         let cells = (2.0 * MAX_LATITUDE / north).min(2.0 * MAX_LONGITUDE / east);
         let shift = BITS - (cells.log2() as u32).clamp(1, BITS);
         let (x, y) =
             (cell(centre.longitude, MAX_LONGITUDE) >> shift, cell(centre.latitude, MAX_LATITUDE) >> shift);
+        // The cells beyond 180 degrees of longitude are those at the other end, so an edge there counts as crossed.
+        let crosses = |step: i64, degrees: f64, reach: f64, most: f64| {
+            let edge = degrees + step as f64 * (reach + MARGIN);
+            step == 0 || edge.abs() >= most || cell(edge, most) >> shift != cell(degrees, most) >> shift
+        };
+        let neighbours = [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
+        let reached = neighbours.into_iter().filter(|step| {
+            crosses(step.0, centre.longitude, east, MAX_LONGITUDE)
+                && crosses(step.1, centre.latitude, north, MAX_LATITUDE)
+        });
         let mut cover = Vec::new();
-        for (east, north) in [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)] {
+        for (east, north) in reached {
             let first =
                 interleave(x.wrapping_add_signed(east) << shift, y.wrapping_add_signed(north) << shift);
             let hashes = first..first + (1 << (2 * shift));
@@ -120,7 +141,7 @@ mod tests {
     use predis_types::{Rng, SplitMix64};
 
     #[test]
-    fn the_bounding_box_excludes_no_point_of_a_shape() {
+    fn the_bounding_box_and_the_cells_exclude_no_point_of_a_shape() {
         let mut rng = SplitMix64::new(1);
         let mut inside = 0;
         for _ in 0..20_000 {
@@ -133,6 +154,9 @@ mod tests {
             for shape in [Shape::Circle { radius }, Shape::Box { width: 2.0 * radius, height: 2.0 * radius }]
             {
                 assert_eq!(shape.around(centre)(point), shape.has(centre, point));
+                let is_covered =
+                    shape.cover(centre).iter().any(|cell| cell.contains(&point.hash(MAX_LATITUDE)));
+                assert!(is_covered || !shape.has(centre, point));
                 inside += usize::from(shape.has(centre, point));
             }
         }

@@ -9,7 +9,7 @@ use crate::error::CommandError;
 use crate::request::Request;
 use crate::store::Store;
 use crate::types::Kind;
-use crate::types::set::{MAX_WORK, TOO_MANY, count_common};
+use crate::types::set::{MAX_WORK, TOO_MANY, count_common, repeats_first};
 
 #[derive(Clone, Copy)]
 struct Source<'a> {
@@ -133,6 +133,9 @@ pub(crate) fn run(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply,
         let (count, work) = count_common(sources.into_iter().map(|source| source.fields).collect(), limit)?;
         store.effects.record_work(work);
         return Ok(length(count).into());
+    }
+    if matches!(id, CommandId::Zdiff | CommandId::Zdiffstore) && repeats_first(keys.iter().copied()) {
+        sources[0].fields = Fields::NONE;
     }
     let (members, work) = combine(id, sources, aggregate)?;
     store.effects.record_work(work);

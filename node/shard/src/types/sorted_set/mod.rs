@@ -78,7 +78,8 @@ pub(crate) fn zscan(store: &mut Store<'_>, request: &Request<'_>) -> Result<Repl
             || members.iter().any(|(member, _)| member.len() > LISTPACK_MEMBER_BYTES)
     });
     let text = if is_large { seventeen_digits } else { double_text };
-    replies::scan(store, request, ZSET, |(member, value)| [bulk(member), Reply::bulk(text(score(value)))])
+    let scanned = replies::scan(store, request, ZSET)?;
+    Ok(scanned.into_reply(|(member, value)| [bulk(member), Reply::bulk(text(score(value)))]))
 }
 
 /// Formats a number as C's `%.17g` does.

@@ -90,7 +90,7 @@ pub(crate) fn stream(store: &mut Store<'_>, request: &Request<'_>) -> Result<Rep
     limit.ensure_count(full.unwrap_or(0).min(stream.0.len()))?;
     match full {
         None => facts.extend([
-            ("groups", length(stream.groups().count()).into()),
+            ("groups", length(stream.group_count()).into()),
             ("first-entry", end(false)?),
             ("last-entry", end(true)?),
         ]),
@@ -135,9 +135,9 @@ pub(crate) fn consumers(store: &mut Store<'_>, request: &Request<'_>) -> Result<
 }
 
 fn summary(stream: Stream<'_>, group: &[u8]) -> Reply {
-    let counts = stream.consumers(group).map(|(name, _)| (name, stream.pending_count(group, Some(name))));
-    let owners = counts
-        .filter(|(_, count)| *count > 0)
+    let owners = stream
+        .owners(group)
+        .into_iter()
         .map(|(name, count)| Reply::Array(vec![bulk(name), Reply::bulk(count.to_string())]));
     let [lowest, highest] =
         [false, true].map(|is_highest| stream.pending_end(group, is_highest).map_or(Reply::Null, say_id));
@@ -184,4 +184,25 @@ pub(crate) fn pending(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     let said: Vec<Reply> = said.take(count.min(limit.fields + 1)).collect();
     limit.ensure_count(said.len())?;
     Ok(Reply::Array(said))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::rig::Rig;
+
+    #[test]
+    fn the_summary_counts_the_entries_of_each_consumer_in_the_order_of_names() {
+        let mut rig = Rig::new();
+        (1..=140).for_each(|number| drop(rig.call(&format!("XADD s {number} f v"))));
+        rig.script(&[("XGROUP CREATE s g 0", "OK"), ("XGROUP CREATE s h 0", "OK")]);
+        for (consumer, count) in [("b", 32), ("aa", 70), ("c", 1), ("ab", 31)] {
+            rig.call(&format!("XREADGROUP GROUP g {consumer} COUNT {count} STREAMS s >"));
+        }
+        rig.call("XREADGROUP GROUP h other STREAMS s >");
+        rig.script(&[
+            ("XGROUP CREATECONSUMER s g idle", ":1"),
+            ("XNACK s g FAIL IDS 1 40", ":1"),
+            ("XPENDING s g", r#"[:134 "1-0" "134-0" [["aa" "69"] ["ab" "31"] ["b" "32"] ["c" "1"]]]"#),
+        ]);
+    }
 }

@@ -262,6 +262,11 @@ impl<'a> Stream<'a> {
         self.under(tagged(GROUP, [])).map(|(name, value)| (name, group_of(value)))
     }
 
+    /// Counts the groups by rank, without visiting them.
+    pub(super) fn group_count(self) -> usize {
+        self.rank_of(&[GROUP + 1]) - self.rank_of(&[GROUP])
+    }
+
     pub(super) fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
         self.0
             .get(&with_rest(tagged(CONSUMER, [group]), name))
@@ -307,6 +312,30 @@ impl<'a> Stream<'a> {
 
     pub(super) fn pending_count(self, group: &[u8], consumer: Option<&[u8]>) -> usize {
         self.ranks(&pending_prefix(group, consumer), ALL).len()
+    }
+
+    /// Returns the consumers that have pending entries, in the order of their names, and how many each has.
+    pub(super) fn owners(self, group: &[u8]) -> Vec<(&'a [u8], usize)> {
+        /// Visiting this many entries takes about as long as finding the end of a consumer's entries.
+        const VISITED_ENTRIES: usize = 32;
+        let group_prefix = tagged(OWNED, [group]);
+        let mut owners = Vec::new();
+        let mut rank = self.rank_of(&group_prefix);
+        while let Some((first, _)) = self.0.at(rank).filter(|(name, _)| name.starts_with(&group_prefix)) {
+            let consumer = texts(first).nth(1).unwrap_or_default();
+            let prefix = pending_prefix(group, Some(consumer));
+            let following = self.0.range(rank + 1..rank + VISITED_ENTRIES);
+            let count = match 1 + following.take_while(|(name, _)| name.starts_with(&prefix)).count() {
+                VISITED_ENTRIES => self.ranks(&prefix, ALL).len().max(VISITED_ENTRIES),
+                count => count,
+            };
+            if !consumer.is_empty() || self.consumer(group, consumer).is_some() {
+                owners.push((consumer, count));
+            }
+            rank += count;
+        }
+        owners.sort_unstable();
+        owners
     }
 
     pub(super) fn released_count(self, group: &[u8]) -> usize {
