@@ -60,7 +60,7 @@ pub struct Layout {
     /// Whether all tenants are async, so that a partition waits for its last holder only for `lost-after`.
     pub is_async_only: bool,
     /// Whether clients append to lists, which shows writes that were lost, repeated or applied in part.
-    pub has_lists: bool,
+    pub lists: Lists,
     /// Whether a client writes a large value once the bandwidth is limited. There must be no other fault.
     pub has_large_value: bool,
     /// Whether an application uses `predis-client`.
@@ -98,6 +98,18 @@ pub enum CacheUse {
     Skewed,
     /// It is skewed, never evicts, and also holds the queue.
     Jobs,
+}
+
+/// What the clients' lists are like.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lists {
+    /// There are none.
+    #[default]
+    None,
+    /// Their elements are short numbers.
+    Small,
+    /// Their elements are padded, so that they outgrow a single leaf within a second.
+    Large,
 }
 
 /// Whether there are transactions across slots, and what they must guarantee.

@@ -102,7 +102,7 @@ pub const CASES: &[Case] = &[
     case(Bug::RollbackWithoutOldGroup, "rollout-old-group-lost", &["rollouts"], 3),
     case(Bug::SearchIgnoresBacklog, "search-under-faults", &["search-agrees"], 1),
     case(Bug::RestoreIgnoresFailover, "restore-under-faults", &["restore-complete"], 3),
-    case(Bug::RenameNotFollowed, "log-resync", &["replicas-equal"], 1),
+    case(Bug::RenameNotFollowed, "large-lists", &["replicas-equal"], 2),
 ];
 
 const fn case(bug: Bug, scenario: &'static str, invariants: &'static [&'static str], seed: u64) -> Case {

@@ -2,7 +2,7 @@
 
 use super::script::{Script, numbers};
 use crate::{
-    layout::{CacheUse, HostSpec, Layout, LogMode, PARTITIONS, Transfers},
+    layout::{CacheUse, HostSpec, Layout, Lists, LogMode, PARTITIONS, Transfers},
     world::World,
 };
 use predis_types::SplitMix64;
@@ -75,7 +75,7 @@ const fn near(count: u64) -> Nodes {
         is_only_stalled: false,
         has_short_timeout: false,
         is_async_only: false,
-        has_lists: false,
+        lists: Lists::None,
         has_large_value: false,
         has_smart_client: false,
         has_interactive_transactions: false,
@@ -95,7 +95,7 @@ pub(super) const fn logged(count: u64, copies: u8, log: LogMode) -> Nodes {
     let layout = Layout {
         partitions: Some(8),
         copies: Some(copies),
-        has_lists: true,
+        lists: Lists::Small,
         log,
         settings: log.settings(),
         ..usual

@@ -88,6 +88,7 @@ scenarios! {
     consecutive_pauses: SCENARIO;
     full_memory_leave: SCENARIO;
     requested_switchovers: SCENARIO;
+    large_lists: SCENARIO;
 }
 
 /// The scenario of this name.

@@ -6,14 +6,17 @@ use super::{
 };
 use crate::{
     fault,
-    layout::{Layout, LogMode},
+    layout::{Layout, Lists, LogMode},
 };
 use predis_types::SplitMix64;
 
 /// Operations panic halfway, while nodes take snapshots.
 pub(super) const WITH_SNAPSHOTS: Scenario = Scenario {
     name: "panics",
-    nodes: Nodes { layout: Layout { has_lists: true, settings: &[("save", "1")], ..THREE.layout }, ..THREE },
+    nodes: Nodes {
+        layout: Layout { lists: Lists::Small, settings: &[("save", "1")], ..THREE.layout },
+        ..THREE
+    },
     excuses: &[],
     script,
 };

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     address::{Names, RESP_PORT},
+    layout::Lists,
     oracle::{Observed, Oracle},
 };
 use predis_resp::Reply;
@@ -18,6 +19,8 @@ use std::{
 };
 
 const LISTS: u64 = 8;
+
+const LARGE_ELEMENT_BYTES: usize = 400;
 
 /// The client that uses the default tenant.
 const ASYNC_CLIENT: u64 = 1019;
@@ -37,6 +40,8 @@ struct Client {
     session: Session,
     /// `None` for the default tenant, which is async.
     login: Option<Login>,
+    /// Elements are padded with spaces to this length.
+    element_bytes: usize,
     oracle: Arc<Mutex<Oracle>>,
 }
 
@@ -45,12 +50,14 @@ pub(super) async fn lists(
     who: u64,
     session: Session,
     login: Option<Login>,
+    size: Lists,
     names: Names,
     seed: u64,
     oracle: Arc<Mutex<Oracle>>,
 ) {
     let mut rng = SplitMix64::new(seed);
-    let mut client = Client { who, session, login, oracle: oracle.clone() };
+    let element_bytes = if size == Lists::Large { LARGE_ELEMENT_BYTES } else { 0 };
+    let mut client = Client { who, session, login, element_bytes, oracle: oracle.clone() };
     let keys: Vec<String> = hash_tags(who).collect();
     let mut number = 0;
     while !lock(&oracle).should_stop() {
@@ -96,7 +103,7 @@ fn text(reply: &Reply) -> String {
 impl Client {
     async fn append(&mut self, key: &str, number: u64) {
         let (list, string) = pair(key);
-        let element = format!("{number} ");
+        let element = format!("{:1$}", format!("{number} "), self.element_bytes);
         let started = now();
         let response = if number.is_multiple_of(4) {
             let spare = format!("{key}c");

@@ -55,7 +55,7 @@ pub(crate) use transfers::BOOK_PERIOD;
 
 use crate::{
     address::{Names, PROXY_PORT, RESP_PORT},
-    layout::{CacheUse, Layout, Transfers},
+    layout::{CacheUse, Layout, Lists, Transfers},
     oracle::Oracle,
 };
 use predis_types::mix64;
@@ -67,7 +67,7 @@ pub(crate) fn clients(layout: &Layout) -> impl Iterator<Item = u64> + use<> {
     let (has_regions, has_cache) = (!layout.regions.is_empty(), layout.cache_bytes.is_some());
     let count = if layout.is_async_only { 3 } else { 38 };
     let has_log = layout.log.is_on();
-    let has_lists = layout.has_lists;
+    let has_lists = layout.lists != Lists::None;
     let has_large_value = layout.has_large_value;
     let has_smart_client = layout.has_smart_client;
     let is_only_stalled = layout.is_only_stalled;
@@ -123,7 +123,7 @@ pub(crate) async fn client(client: u64, layout: Layout, names: Names, seed: u64,
         14 => queue::take(who, session, cache_use == CacheUse::Jobs, oracle).await,
         11 | 12 => pairs::pairs(who, session, seed, oracle).await,
         15..19 => transfers::transfers(who, session, seed, oracle).await,
-        19 | 20 => lists::lists(who, session, login, names, seed, oracle).await,
+        19 | 20 => lists::lists(who, session, login, layout.lists, names, seed, oracle).await,
         21 => journal::journal(who, session, journal::LARGE, seed, oracle).await,
         22 => large_value::write(session, seed, oracle).await,
         23 => smart_client::run(who, names, seed, oracle).await,
