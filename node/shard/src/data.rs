@@ -151,6 +151,14 @@ impl Data {
         self.cost.of_entry(&entry)
     }
 
+    /// Returns the places of all entries, in no particular order. It prefetches their records, which lie anywhere.
+    pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
+        const PREFETCH_DISTANCE: usize = 16;
+        let places = || self.index.handles().map(Place::from_bits);
+        let mut ahead = places().skip(PREFETCH_DISTANCE);
+        places().inspect(move |_| ahead.next().into_iter().for_each(|at| self.arena.lines(at).prefetch()))
+    }
+
     /// Returns the hash under which a logical key is stored.
     #[inline]
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {

@@ -459,7 +459,7 @@ impl Keyspace {
 
     /// Returns the places of all entries, in no particular order.
     pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
-        self.data.index.handles().map(Place::from_bits)
+        self.data.places()
     }
 
     /// Returns a random place, or `None` if there are no entries. The choice is uniform unless there are very few

@@ -164,8 +164,7 @@ impl<'a> Fields<'a> {
 
     /// All of them, in the same order until one changes.
     pub(crate) fn iter(self) -> impl Iterator<Item = Pair<'a>> {
-        let hashed =
-            self.hashed().map(|data| data.index.handles().map(|at| pair(data, Place::from_bits(at))));
+        let hashed = self.hashed().map(|data| data.places().map(|at| pair(data, at)));
         self.range(0..if hashed.is_some() { 0 } else { usize::MAX }).chain(hashed.into_iter().flatten())
     }
 
