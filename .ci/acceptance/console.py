@@ -36,6 +36,8 @@ from ops.clusters import start_traffic as load
 from ops.pages import follow_incident, forgetting_rules
 
 MONITORING = pathlib.Path(__file__).resolve().parents[2] / "ops/monitoring"
+# Other processes have these metrics, or nodes with a `tls-port` or with measured misses. They are looked up in the reference.
+NOT_ON_THESE_NODES = ("predis_console_", "predis_trainer_", "predis_backup_", "predis_tls_port_", "predis_pattern_")
 
 
 def program(name):
@@ -255,6 +257,7 @@ def monitoring(predis, base, folder, checks, stack):
     load(stack, lambda: cluster.raw(node.proxy, auth), "front-page")
     lab.until("the shadows have a ratio", 90, lambda: "\npredis_shadow_hit_ratio" in cluster.page(node), 1)
     page = "".join(map(cluster.page, cluster.nodes))
+    reference = (MONITORING.parents[1] / "docs/reference/metrics.md").read_text(encoding="utf-8")
     panels = json.loads((MONITORING / "dashboard.json").read_bytes())["panels"]
     queries = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
     alerts = re.sub(r'job=~"\.\*"(, )?', "", (MONITORING / "alerts.yml").read_text(encoding="utf-8"))
@@ -263,6 +266,9 @@ def monitoring(predis, base, folder, checks, stack):
         for name, selector in re.findall(r"(predis_(?!gpu_|device_|model)\w+)({.*?})?", query):
             labels = [f"{group}=" for group in groups] + re.findall(r'\w+=(?:".*?")?', selector)
             lines = re.findall(rf"^{name}\b.*", page, re.MULTILINE)
+            if name.startswith(NOT_ON_THESE_NODES):
+                labels = [f"`{label.split('=')[0]}`" for label in labels if not label.startswith("job=")]
+                lines = re.findall(rf"^\| `{name}` .*", reference, re.MULTILINE)
             checks.that(any(all(label in line for label in labels) for line in lines), f"no node has {name} with {labels}")
     if promtool := program("promtool"):
         rules = [{"record": f"panel:{number}", "expr": query} for number, query in enumerate(queries)]
