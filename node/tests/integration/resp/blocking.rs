@@ -63,13 +63,15 @@ async fn a_blocked_group_reader_fails_when_its_stream_expires_and_a_plain_reader
 async fn a_blocked_group_reader_fails_when_its_stream_is_evicted() {
     let rig = Rig::new().await;
     let mut client = rig.client();
+    assert_eq!(client.call("CONFIG SET maxmemory 1mb maxmemory-policy allkeys-lru").await, Reply::ok());
+    agent::apply(&rig.serving, &rig.serving.meta.published());
     client.call("XGROUP CREATE k group $ MKSTREAM").await;
     let mut member = waiting(&rig, "XREADGROUP GROUP group member BLOCK 0 STREAMS k >").await;
-    assert_eq!(client.call("CONFIG SET maxmemory 1mb").await, Reply::ok());
-    for number in 0..40 {
-        rig.clock.advance_ms(100);
-        client.call(&format!("SETRANGE {{k}}{number} 100000 x")).await;
+    for number in 0..200 {
+        rig.clock.advance_ms(200);
+        client.call(&format!("SETRANGE {{k}}{number} 20000 x")).await;
     }
+    assert_eq!(client.call("EXISTS k").await, Reply::Integer(0));
     assert!(text_of(&member.reply().await).starts_with("NOGROUP"));
 }
 
