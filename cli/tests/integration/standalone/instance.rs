@@ -3,9 +3,11 @@
 use crate::process::{LIMIT, Running, command, predis};
 use std::{
     fs::{self, File},
+    iter,
     net::TcpListener,
     path::PathBuf,
     process::{Command, Stdio},
+    sync::atomic::{AtomicU16, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
@@ -28,6 +30,14 @@ pub fn failure(mut command: Command) -> (i32, String) {
     (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
 }
 
+/// Returns a port that no other instance gets. It is below the ephemeral range, from which another test's socket could take it
+/// while the instance is not running.
+fn unused_port() -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(12_000);
+    let mut candidates = iter::repeat_with(|| NEXT.fetch_add(1, Relaxed));
+    candidates.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
+}
+
 pub struct Instance {
     /// Declared first, so that the process is killed before its directory is deleted.
     process: Option<Running>,
@@ -38,8 +48,7 @@ pub struct Instance {
 impl Instance {
     /// Creates an instance that is not running yet.
     pub fn new() -> Instance {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        Instance { process: None, dir: tempfile::tempdir().unwrap(), port }
+        Instance { process: None, dir: tempfile::tempdir().unwrap(), port: unused_port() }
     }
 
     pub fn started(args: &[&str]) -> Instance {
