@@ -55,6 +55,9 @@ const WIDE_RECORDS: usize = 1 << OFFSET_BITS;
 /// cover both them and the gaps between blocks. A higher number makes compaction copy more.
 const DEAD_SHARE: u64 = 14;
 
+/// Records have similar sizes if they differ by at most one byte in this many, as they do with and without a miss cost.
+const SIMILAR_SHARE: usize = 64;
+
 /// How many blocks are looked at for the one with most dead records.
 const COMPARED: usize = 32;
 
@@ -135,7 +138,7 @@ pub(crate) struct Arena {
     vacant_wide: ThinVec<u32>,
     used_bytes: u64,
     dead_bytes: u64,
-    /// The size of the record that was added last.
+    /// The size of the record that was added last, or of the largest among the latest ones if their sizes are similar.
     last_bytes: usize,
     /// Where the next search for a block with dead records begins.
     hand: usize,
@@ -220,8 +223,8 @@ impl Arena {
         record::rank(self.bytes(at))
     }
 
-    /// Where a record lies, or its beginning if it is long. How long it is stands there: it is taken for as long as the one that
-    /// was added last.
+    /// Where a record lies, or its beginning if it is long. Reading its size would be a cache miss, so it is assumed to have the
+    /// size of the latest records.
     #[inline]
     pub(crate) fn lines(&self, at: Place) -> CacheLines {
         CacheLines::of(self.bytes(at), self.last_bytes)
@@ -352,8 +355,11 @@ impl Arena {
         // Scaling by 3/4 before rounding up gives the nearest power of two.
         let wanted_bytes = (best_bytes * 3 / 4).max(4 * record_bytes);
         let block_bytes = wanted_bytes.clamp(SMALL_BYTES, BLOCK_BYTES).next_power_of_two();
-        // If records have the same size, nothing is lost.
-        if record_bytes == self.last_bytes { block_bytes - block_bytes % record_bytes } else { block_bytes }
+        if record_bytes.abs_diff(self.last_bytes) > record_bytes / SIMILAR_SHARE {
+            return block_bytes;
+        }
+        // If records have similar sizes, a multiple of the largest leaves almost nothing unused.
+        block_bytes - block_bytes % record_bytes.max(self.last_bytes)
     }
 
     /// Makes room for a record of `record_bytes` in a narrow block.
@@ -434,7 +440,9 @@ impl Arena {
     #[inline]
     fn note_added(&mut self, at: Place, size_bytes: usize, expire_at_ms: Option<u64>) {
         self.used_bytes += size_bytes as u64;
-        self.last_bytes = size_bytes;
+        if !(size_bytes..=size_bytes + size_bytes / SIMILAR_SHARE).contains(&self.last_bytes) {
+            self.last_bytes = size_bytes;
+        }
         if expire_at_ms.is_some() {
             self.note_expiry(at, expire_at_ms);
         }

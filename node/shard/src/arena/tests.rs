@@ -164,3 +164,18 @@ fn little_is_allocated_beyond_the_records_of_any_size_and_number() {
         }
     }
 }
+
+#[test]
+fn records_of_similar_sizes_leave_little_of_their_blocks_unused() {
+    let mut rng = SplitMix64::new(1);
+    for payload_bytes in (500..3_500).step_by(28) {
+        let mut arena = Arena::default();
+        for key in 0..(4 << 20) / payload_bytes {
+            // One record in four is a unit longer, as if it had a miss cost.
+            add(&mut arena, key as u32, payload_bytes + UNIT_BYTES * usize::from(rng.below(4) == 0), None);
+        }
+        let used_bytes = arena.used_bytes as usize;
+        let unused_bytes = arena.allocated_bytes() - used_bytes;
+        assert!(unused_bytes <= used_bytes / 50, "{unused_bytes} bytes beside records of {payload_bytes}");
+    }
+}
