@@ -9,6 +9,8 @@ use predis_types::TenantId;
 
 use crate::collection::{self, Fields};
 use crate::effect::Journal;
+use crate::entry::Entry;
+use crate::keyspace::Keyspace;
 use crate::request::Request;
 use crate::shard::Shard;
 use crate::types::{Kind, hash_combined, json, list, set, sort, visited_entries};
@@ -38,22 +40,16 @@ impl Shard {
         if request.command.group == Group::Json {
             return json::estimate(request, || self.document_bytes(tenant, request));
         }
-        let reach = match request.command.id {
-            CommandId::Copy if !journal.reads_values() && !self.has_exports() => Some(Reach::Leaves),
-            _ => reach(request, self.tuning.allows_relative_effects()),
-        };
+        let are_values_read = || journal.reads_values() || self.has_exports();
+        let reach = reach(request, self.tuning.allows_relative_effects(), are_values_read);
         let Some(reach) = reach else { return request.args.len() };
         if let Reach::Exactly(count) = reach {
             return count;
         }
-        let is_large =
-            |keyspace: &&crate::keyspace::Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
+        let is_large = |keyspace: &&Keyspace| keyspace.cost() >= LONG_WORK as u64 * MIN_ELEMENT_BYTES;
         let Some(keyspace) = self.tenants.get(tenant).filter(is_large) else { return request.args.len() };
-        let first_hash = keyspace.rehash(request).hash;
         let visited_in = |position: usize, key: &[u8]| {
-            let is_first =
-                request.args.get(request.command.keys.first).is_some_and(|first| ptr::eq(*first, key));
-            let (_, entry) = keyspace.seek(if is_first { first_hash } else { keyspace.hash(key) }, key)?;
+            let entry = named_entry(keyspace, request, key)?;
             Some(match entry.form().kind() {
                 Some(kind) => reach.in_collection(kind, entry.fields_unchecked(), request, position),
                 None if matches!(reach, Reach::All | Reach::Leaves) => {
@@ -70,11 +66,8 @@ impl Shard {
     /// Returns the total size of the JSON documents that a command names.
     fn document_bytes(&self, tenant: TenantId, request: &Request<'_>) -> usize {
         let Some(keyspace) = self.tenants.get(tenant) else { return 0 };
-        let size = |(position, key)| {
-            let hash = if position == 0 { keyspace.rehash(request).hash } else { keyspace.hash(key) };
-            Some(keyspace.seek(hash, key)?.1.fields(Kind::JSON).ok()?.cost() as usize)
-        };
-        request.keys().enumerate().filter_map(size).sum()
+        let size = |key| Some(named_entry(keyspace, request, key)?.fields(Kind::JSON).ok()?.cost() as usize);
+        request.keys().filter_map(size).sum()
     }
 
     /// LCS fills a table with one cell for each pair of bytes.
@@ -82,6 +75,13 @@ impl Shard {
         let len = |key: &[u8]| self.entry(tenant, key)?.string_len().ok();
         request.keys().map(|key| len(key).unwrap_or(0)).fold(1, usize::saturating_mul) / CELLS_PER_ELEMENT
     }
+}
+
+/// Returns the entry of one of a request's keys. The request already has the hash of its first key.
+fn named_entry<'k>(keyspace: &'k Keyspace, request: &Request<'_>, key: &[u8]) -> Option<Entry<'k>> {
+    let is_first = request.args.get(request.command.keys.first).is_some_and(|first| ptr::eq(*first, key));
+    let hash = if is_first { keyspace.rehash(request).hash } else { keyspace.hash(key) };
+    keyspace.seek(hash, key).map(|(_, entry)| entry)
 }
 
 /// Adds up the elements that a command visits, given how many it may visit in each of its keys. An intersection looks up the
@@ -118,7 +118,7 @@ enum Reach {
     Stream,
     /// The list module finds out where the search ends.
     ListSearch,
-    /// At most so many elements of a list or a sorted set. A set has no order in which SORT could stop early.
+    /// At most this many elements of a list or sorted set. SORT reads all of a set, which is unordered.
     Sorted(usize),
     /// All fields of a hash in which no field has had an expiry time, because the first one rewrites the hash.
     PlainHash,
@@ -126,7 +126,7 @@ enum Reach {
     Ranks(i64, i64),
     /// All but those ranks.
     AllBut(i64, i64),
-    /// A part that cannot be told without running the command, and at most so many.
+    /// An amount that only running the command would tell, up to this limit.
     Unknown(usize),
 }
 
@@ -159,8 +159,13 @@ fn count_ranks(start: i64, stop: i64, len: usize) -> usize {
 }
 
 /// `None` for commands whose work depends on their arguments alone, or cannot be told without running them. Without
-/// `has_relative_effects`, renames and conversions copy their values.
-fn reach(request: &Request<'_>, has_relative_effects: bool) -> Option<Reach> {
+/// `has_relative_effects`, renames and conversions copy their values. `are_values_read` tells whether a journal or an export
+/// encodes the values that the command writes.
+fn reach(
+    request: &Request<'_>,
+    has_relative_effects: bool,
+    are_values_read: impl FnOnce() -> bool,
+) -> Option<Reach> {
     use CommandId::*;
     let args = request.args;
     let integer = |at: usize| parse_integer(args.get(at)?);
@@ -181,6 +186,7 @@ fn reach(request: &Request<'_>, has_relative_effects: bool) -> Option<Reach> {
         Sintercard | Zintercard if has_limit() => Some(Reach::Unknown(usize::MAX)),
         Sort | SortRo => Some(Reach::Sorted(sort::visited_elements(request))),
         Lpos | Lrem | Linsert => Some(Reach::ListSearch),
+        Copy => Some(if are_values_read() { Reach::All } else { Reach::Leaves }),
         Rename | Renamenx | Move | Hexpire | Hpexpire | Hexpireat | Hpexpireat | Hgetex | Hsetex
             if has_relative_effects =>
         {
@@ -188,7 +194,7 @@ fn reach(request: &Request<'_>, has_relative_effects: bool) -> Option<Reach> {
         }
         Hgetall | Hkeys | Hvals | Smembers | Sinter | Sunion | Sdiff | Sinterstore | Sunionstore
         | Sdiffstore | Sintercard | Zunion | Zinter | Zdiff | Zunionstore | Zinterstore | Zdiffstore
-        | Zintercard | Del | Dump | Copy | Rename | Renamenx | Move | Bitcount | Bitpos | Bitop | Digest => {
+        | Zintercard | Del | Dump | Rename | Renamenx | Move | Bitcount | Bitpos | Bitop | Digest => {
             Some(Reach::All)
         }
         Hexpire | Hpexpire | Hexpireat | Hpexpireat => Some(Reach::PlainHash),

@@ -120,8 +120,7 @@ impl Data {
     /// Removes all strings from the device, and gives up the device tier. The entries must not be read afterwards.
     pub(super) fn remove_residents(&mut self) {
         let Some(tiered) = self.tiered.take() else { return };
-        let residents =
-            self.index.handles().filter_map(|at| self.arena.record(Place::from_bits(at)).resident());
+        let residents = self.places().filter_map(|at| self.arena.record(at).resident());
         residents.for_each(|resident| tiered.tier.remove(resident));
     }
 }

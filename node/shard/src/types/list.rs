@@ -235,13 +235,13 @@ fn most(count: usize) -> usize {
 
 /// `LREM key count element`
 pub(crate) fn lrem(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let (count, mut seen) = (integer(request.args[2])?, 0);
+    let (search, mut seen) = (Search::parse(request)?, 0);
     // One match beyond the limit is enough to reject the command.
-    let wanted = most(count.unsigned_abs() as usize).min(store.limits().change(LIST).fields + 1);
-    let all = walk(store.lookup_fields(request.key(), LIST)?, count < 0).inspect(|_| seen += 1);
+    let wanted = search.wanted().min(store.limits().change(LIST).fields + 1);
+    let all = walk(store.lookup_fields(request.key(), LIST)?, search.rank < 0).inspect(|_| seen += 1);
     let mut found = 0;
     let edit =
-        removal(all.filter(|(_, element)| *element == request.args[3]).take(wanted).inspect(|_| found += 1));
+        removal(all.filter(|(_, element)| *element == search.element).take(wanted).inspect(|_| found += 1));
     store.effects.record_work(seen);
     store.commit_removal(request.key(), LIST, &edit, found).map(Reply::Integer)
 }
@@ -269,16 +269,40 @@ pub(crate) fn linsert(store: &mut Store<'_>, request: &Request<'_>) -> Result<Re
     Ok(length(len + 1).into())
 }
 
-/// The options of LPOS.
-struct Search {
-    /// The number of the first match to return. A negative one counts from the tail.
+/// What an LPOS, LREM or LINSERT looks for.
+struct Search<'a> {
+    element: &'a [u8],
+    /// The number of the first match that counts. A negative one counts from the tail.
     rank: i64,
+    /// How many matches count, if that is stated. 0 stands for all.
     count: Option<usize>,
     max_len: usize,
 }
 
-fn parse_search(mut options: &[&[u8]]) -> Result<Search, CommandError> {
-    let (mut rank, mut count, mut max_len) = (1, None, 0);
+impl<'a> Search<'a> {
+    fn parse(request: &Request<'a>) -> Result<Search<'a>, CommandError> {
+        let args = request.args;
+        let first = |element| Search { element, rank: 1, count: None, max_len: 0 };
+        match request.command.id {
+            CommandId::Lpos => parse_options(first(args[2]), &args[3..]),
+            CommandId::Lrem => {
+                let count = integer(args[2])?;
+                let rank = if count < 0 { -1 } else { 1 };
+                Ok(Search { rank, count: Some(count.unsigned_abs() as usize), ..first(args[3]) })
+            }
+            _ => Ok(first(args[3])),
+        }
+    }
+
+    /// Returns the number of matches after which the search ends, not counting those that its rank skips.
+    fn wanted(&self) -> usize {
+        self.count.map_or(1, most)
+    }
+}
+
+/// Applies the options of LPOS to a search.
+fn parse_options<'a>(search: Search<'a>, mut options: &[&[u8]]) -> Result<Search<'a>, CommandError> {
+    let Search { element, mut rank, mut count, mut max_len } = search;
     while let Ok(option) = next(&mut options) {
         match (&*word(option), next(&mut options)?) {
             (b"RANK", number) => rank = integer(number)?,
@@ -296,43 +320,34 @@ fn parse_search(mut options: &[&[u8]]) -> Result<Search, CommandError> {
              negative to start from the end of the list",
         )?;
     }
-    Ok(Search { rank, count, max_len })
+    Ok(Search { element, rank, count, max_len })
 }
 
 /// Returns about how many elements an LPOS, LREM or LINSERT visits. In a long list, it looks whether the search ends among the
 /// first elements, because that takes less time than running the command as a long one.
 pub(crate) fn searched_len(list: Fields<'_>, request: &Request<'_>) -> usize {
     const PROBED_ELEMENTS: usize = 2048;
-    let parse = || match (request.command.id, request.args) {
-        _ if list.len() < LONG_WORK => None,
-        (CommandId::Lpos, [_, _, element, options @ ..]) => Some((*element, parse_search(options).ok()?)),
-        (CommandId::Lrem, [_, _, count, element]) => {
-            let rank = integer(count).ok().filter(|count| *count != 0)?;
-            Some((*element, Search { rank, count: None, max_len: 0 }))
-        }
-        (CommandId::Linsert, [_, _, _, pivot, _]) => {
-            Some((*pivot, Search { rank: 1, count: None, max_len: 0 }))
-        }
-        _ => None,
-    };
-    let Some((wanted, Search { rank, count, max_len })) = parse() else { return list.len() };
-    let len = list.len().min(most(max_len));
-    let last_match = (rank.unsigned_abs() as usize - 1).saturating_add(count.map_or(1, most) - 1);
-    let probed = walk(list, rank < 0).take(len.min(PROBED_ELEMENTS));
-    if probed.filter(|(_, element)| *element == wanted).nth(last_match).is_some() { 0 } else { len }
+    if list.len() < LONG_WORK {
+        return list.len();
+    }
+    let Ok(search) = Search::parse(request) else { return 0 };
+    let len = list.len().min(most(search.max_len));
+    let last_match = (search.rank.unsigned_abs() as usize - 1).saturating_add(search.wanted() - 1);
+    let probed = walk(list, search.rank < 0).take(len.min(PROBED_ELEMENTS));
+    if probed.filter(|(_, element)| *element == search.element).nth(last_match).is_some() { 0 } else { len }
 }
 
 /// `LPOS key element [RANK rank] [COUNT count] [MAXLEN len]`
 pub(crate) fn lpos(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply, CommandError> {
-    let Search { rank, count, max_len } = parse_search(&request.args[3..])?;
+    let search @ Search { rank, count, max_len, .. } = Search::parse(request)?;
     let limit = store.limits().reply();
     let list = store.read_fields(request.key(), LIST)?;
     let (len, mut seen) = (list.len(), 0);
     let all = walk(list, rank < 0).take(most(max_len)).inspect(|_| seen += 1).enumerate();
     let found =
-        all.filter(|(_, (_, element))| *element == request.args[2]).skip(rank.unsigned_abs() as usize - 1);
+        all.filter(|(_, (_, element))| *element == search.element).skip(rank.unsigned_abs() as usize - 1);
     let index = |(at, _)| length(if rank < 0 { len - 1 - at } else { at }).into();
-    let mut said: Vec<Reply> = found.take(count.map_or(1, most).min(limit.fields + 1)).map(index).collect();
+    let mut said: Vec<Reply> = found.take(search.wanted().min(limit.fields + 1)).map(index).collect();
     store.effects.record_work(seen);
     limit.ensure_count(said.len())?;
     Ok(if count.is_some() { Reply::Array(said) } else { said.pop().unwrap_or(Reply::Null) })
