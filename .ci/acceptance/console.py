@@ -265,11 +265,11 @@ def monitoring(predis, base, folder, checks, stack):
         groups = set(re.findall(r"\w+", " ".join(re.findall(r"by \((.*?)\)", query)))) - {"job", "namespace", "service", "instance"}
         for name, selector in re.findall(r"(predis_(?!gpu_|device_|model)\w+)({.*?})?", query):
             labels = [f"{group}=" for group in groups] + re.findall(r'\w+=(?:".*?")?', selector)
-            lines = re.findall(rf"^{name}\b.*", page, re.MULTILINE)
+            source, lines = "no node has", re.findall(rf"^{name}\b.*", page, re.MULTILINE)
             if name.startswith(NOT_ON_THESE_NODES):
                 labels = [f"`{label.split('=')[0]}`" for label in labels if not label.startswith("job=")]
-                lines = re.findall(rf"^\| `{name}` .*", reference, re.MULTILINE)
-            checks.that(any(all(label in line for label in labels) for line in lines), f"no node has {name} with {labels}")
+                source, lines = "the reference lacks", re.findall(rf"^\| `{name}` .*", reference, re.MULTILINE)
+            checks.that(any(all(label in line for label in labels) for line in lines), f"{source} {name} with {labels}")
     if promtool := program("promtool"):
         rules = [{"record": f"panel:{number}", "expr": query} for number, query in enumerate(queries)]
         (folder / "panels.yml").write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}), encoding="utf-8")

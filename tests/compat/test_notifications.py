@@ -37,10 +37,3 @@ def events_of(client, commands):
 def test_the_events_are_those_of_redis(lab, commands):
     peer = Peer(lab, programs=("redis-server",))
     assert events_of(lab.standalone().client, commands) == events_of(peer.client, commands)
-
-
-def test_fields_get_an_expiry_time_in_a_full_server(lab):
-    client = lab.standalone("--maxmemory-policy", "noeviction").client
-    client.hset("hash", "field", 1)
-    client.config_set("maxmemory", 1)
-    assert client.hexpire("hash", 100, "field") == [1]

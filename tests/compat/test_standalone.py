@@ -123,3 +123,10 @@ def test_redis_benchmark_runs_with_its_defaults(lab, scenario):
     assert "====== MSET" in output
     # It checks no reply, so count what it wrote. With many clients, it can send a few more requests than it was asked to.
     assert int(client.get("counter:__rand_int__")) >= 100_000
+
+
+def test_fields_get_an_expiry_time_in_a_full_server(lab):
+    client = lab.standalone("--maxmemory-policy", "noeviction").client
+    client.hset("hash", "field", 1)
+    client.config_set("maxmemory", 1)
+    assert client.hexpire("hash", 100, "field") == [1]

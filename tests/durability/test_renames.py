@@ -9,7 +9,7 @@ from harness import Cluster, wait_until
 from harness.builds import METADATA_VERSION, from_releases
 from harness.peers import Peer
 
-from .background import repeating
+from .background import Progress, repeating
 
 KEYS = [f"{{swap}}{number}" for number in range(60)]
 SPARE = "{swap}spare"
@@ -45,25 +45,21 @@ def arrangement(client):
     return numbers
 
 
-class Swapper:
+class Swapper(Progress):
     """Exchanges the values of random keys through any node that is running."""
 
     def __init__(self, *nodes):
+        super().__init__(stride=100)
         self.nodes = nodes
         self.rng = random.Random(1)
-        self.swaps = 0
 
     def swap(self):
         one, other = self.rng.sample(KEYS, 2)
         try:
             self.rng.choice(self.nodes).client.pipeline().rename(one, SPARE).rename(other, one).rename(SPARE, other).execute()
-            self.swaps += 1
+            self.steps += 1
         except redis.RedisError:
             pass
-
-    def wait_for_progress(self):
-        goal = self.swaps + 100
-        wait_until(lambda: self.swaps >= goal, "keys are swapped")
 
 
 def test_replicas_that_join_meanwhile_get_every_value(lab):

@@ -8,7 +8,7 @@ from harness.builds import from_releases
 from harness.peers import Peer
 from search import catalog
 
-from .background import repeating
+from .background import Progress, repeating
 
 DATABASES = range(3)
 KEYS = 20_000
@@ -40,12 +40,12 @@ def contents(node):
     return found
 
 
-class Rotation:
+class Rotation(Progress):
     """Keeps swapping database 0 with the others, and lets one more field of its hash expire each time."""
 
     def __init__(self, node):
+        super().__init__(stride=20)
         self.client = node.connect()
-        self.steps = 0
 
     def step(self):
         try:
@@ -53,10 +53,6 @@ class Rotation:
             self.steps += 1
         except redis.ConnectionError:
             pass
-
-    def wait_for_progress(self):
-        goal = self.steps + 20
-        wait_until(lambda: self.steps >= goal, "databases are swapped")
 
 
 def test_replicas_and_logs_that_begin_meanwhile_have_every_database(lab):
