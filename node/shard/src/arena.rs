@@ -19,6 +19,7 @@ pub(crate) use addresses::BlockAddresses;
 use predis_policy::Rank;
 use thin_vec::ThinVec;
 
+use crate::cost::PACKED_UNIT_BYTES;
 use crate::machine::{CacheLines, prefetch_address, prefetch_range};
 use crate::min_tree::MinTree;
 use crate::record::{self, Parts, Record, UNIT_BYTES};
@@ -57,6 +58,9 @@ const DEAD_SHARE: u64 = 14;
 
 /// Records have similar sizes if they differ by at most one byte in this many, as they do with and without a miss cost.
 const SIMILAR_SHARE: usize = 64;
+
+/// How many multiples of the record size are compared as the size of a new block.
+const COMPARED_SIZES: usize = 8;
 
 /// How many blocks are looked at for the one with most dead records.
 const COMPARED: usize = 32;
@@ -115,6 +119,19 @@ fn records(number: usize, bytes: &[u8], is_wide: bool) -> impl Iterator<Item = (
         offset += record.size_bytes();
         Some((Place::new(number, slot), record))
     })
+}
+
+/// Returns the size, at most `max_bytes`, that wastes least for a block of records of up to `record_bytes`. It is a multiple of
+/// that, but not always the largest, because the allocator rounds it up.
+fn fitted_block_bytes(max_bytes: usize, record_bytes: usize) -> usize {
+    let largest_bytes = max_bytes - max_bytes % record_bytes;
+    let waste = |bytes: &usize| {
+        let rounding_bytes = bytes.next_multiple_of(PACKED_UNIT_BYTES as usize) - bytes;
+        (rounding_bytes + BLOCK_OVERHEAD_BYTES) * WIDE_BYTES / bytes
+    };
+    // The allocator would not pack a block that is more than an eighth below the smallest size.
+    let sizes = (max_bytes / 8 * 7 + 1..=largest_bytes).rev().step_by(record_bytes);
+    sizes.take(COMPARED_SIZES).min_by_key(waste).unwrap_or(largest_bytes)
 }
 
 /// The records of one keyspace.
@@ -358,8 +375,7 @@ impl Arena {
         if record_bytes.abs_diff(self.last_bytes) > record_bytes / SIMILAR_SHARE {
             return block_bytes;
         }
-        // If records have similar sizes, a multiple of the largest leaves almost nothing unused.
-        block_bytes - block_bytes % record_bytes.max(self.last_bytes)
+        fitted_block_bytes(block_bytes, record_bytes.max(self.last_bytes))
     }
 
     /// Makes room for a record of `record_bytes` in a narrow block.

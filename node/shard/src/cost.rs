@@ -20,7 +20,7 @@ const SLACK_SHARE: u64 = 10;
 /// A node packs values up to this size next to each other, each in a multiple of [`PACKED_UNIT_BYTES`]. See
 /// `cli/runtime/src/allocator/heap.rs`.
 const MAX_PACKED_BYTES: u64 = 1 << 20;
-const PACKED_UNIT_BYTES: u64 = 64;
+pub(crate) const PACKED_UNIT_BYTES: u64 = 64;
 
 /// One extra byte is charged per this many bytes of packed values, for the fragmentation of the heap.
 const GAP_SHARE: u64 = 32;

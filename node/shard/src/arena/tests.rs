@@ -179,3 +179,12 @@ fn records_of_similar_sizes_leave_little_of_their_blocks_unused() {
         assert!(unused_bytes <= used_bytes / 50, "{unused_bytes} bytes beside records of {payload_bytes}");
     }
 }
+
+#[test]
+fn a_block_is_a_multiple_of_its_records_that_the_allocator_hardly_rounds() {
+    assert_eq!(fitted_block_bytes(BLOCK_BYTES, 512), BLOCK_BYTES);
+    // 30 records would be rounded up by 56 bytes, and 27 are by 12.
+    assert_eq!(fitted_block_bytes(BLOCK_BYTES, 540), 27 * 540);
+    assert_eq!(fitted_block_bytes(SMALL_BYTES, 900), 4 * 900);
+    assert_eq!(fitted_block_bytes(SMALL_BYTES, 840), 4 * 840);
+}
