@@ -141,8 +141,9 @@ def test_the_script_refuses_a_cutover_that_could_lose_writes(lab):
 def test_clients_learn_that_a_redis_has_become_the_primary(lab):
     source, port = Server(lab, "redis"), lab.port()
     node = lab.standalone("--sentinel-port", port)
-    events = redis.Redis("127.0.0.1", port, decode_responses=True).pubsub(ignore_subscribe_messages=True)
+    events = redis.Redis("127.0.0.1", port, decode_responses=True).pubsub()
     events.subscribe("+slave")
+    assert wait_until(events.get_message, "the subscription is confirmed")["type"] == "subscribe"
     with Connection(node.port) as application:
         assert application("SET key 1") == "OK"
         assert node.client.replicaof("127.0.0.1", source.port)

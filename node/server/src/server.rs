@@ -310,6 +310,9 @@ impl Server {
         }
         let now_us = self.context.clock.mono_us();
         let standalone = self.context.standalone.as_ref().filter(|_| kind == ListenerKind::Proxy);
+        if let Some(standalone) = standalone {
+            self.remember_first_primary(standalone);
+        }
         let sentinel = standalone.filter(|standalone| {
             local_addr.is_some_and(|local_addr| local_addr.port() == standalone.settings().sentinel_port)
         });

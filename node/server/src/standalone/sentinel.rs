@@ -246,6 +246,12 @@ impl Server {
         redis.or_else(|| context.topology.load().primary(context.keyspace_partition()).map(Primary::Member))
     }
 
+    /// Records the primary if none has been yet, so that a client is told even of a change before the first tick.
+    pub(crate) fn remember_first_primary(&self, standalone: &Standalone) {
+        let mut last_primary = lock(&standalone.sentinel.last_primary);
+        *last_primary = last_primary.take().or_else(|| self.current_primary());
+    }
+
     /// Records that the client at `ip` has asked a member for the replicas.
     pub(crate) fn remember_sentinel_client(&self, ip: &[u8]) {
         let ip = str::from_utf8(ip).ok().and_then(|ip| ip.parse().ok());
