@@ -21,6 +21,10 @@ const ENTRY_OVERHEAD_BYTES: u64 = 60;
 /// The budget of the drill's tenant on each node.
 pub const BUDGET_BYTES: u64 = CACHE_ENTRIES * (VALUE_BYTES as u64 + ENTRY_OVERHEAD_BYTES);
 
+/// The rate of the drill's traffic. The nodes learn the jobs' pattern by themselves within about 35,000 reads, and the model's
+/// test takes 50 polls of the trainer, so a higher rate would let the model's lead vanish before its promotion.
+pub const READS_PER_SECOND: u64 = 200;
+
 /// All keys are in one partition, so the cache has the same size on any number of nodes.
 pub const PLACEMENT: &str = "colocated";
 

@@ -62,7 +62,7 @@ Examples:
 pub enum DrillCommand {
     /// Provoke an automatic rollback: a model passes its A/B test, then loses hits, and the trainer takes it back.
     ///
-    /// The drill sends 400 reads per second to a small tenant of its own for about four minutes, and touches no other keys.
+    /// The drill sends 200 reads per second to a small tenant of its own for about five minutes, and touches no other keys.
     /// It submits a model that is better on this traffic but cannot adapt. Once the cluster's trainer has promoted the
     /// model, the drill changes the traffic. It needs the admin role, a running trainer, and a key that the cluster setting
     /// model-signers accepts.

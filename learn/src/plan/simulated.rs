@@ -94,8 +94,7 @@ impl Simulation {
     }
 }
 
-/// The drill's 400 reads per second.
-const DRILL_READS_PER_POLL: usize = 800;
+const DRILL_READS_PER_POLL: usize = (drill::READS_PER_SECOND * POLL_INTERVAL_MS / 1_000) as usize;
 
 fn workload_keys(workload: Workload, seed: u64) -> impl Iterator<Item = u64> {
     (0..).map(move |read| hash_key(&workload.key(read), seed))
@@ -109,6 +108,9 @@ fn promote(model: &Arc<Model>, entries: u64, jobs: &mut impl Iterator<Item = u64
     let step = simulation.run(&mut jobs.take(60 * DRILL_READS_PER_POLL), DRILL_READS_PER_POLL);
     println!("{entries} entries, after {} s: {step:?}", simulation.now_ms / 1_000);
     assert!(matches!(step, Some(Step::Promote { .. })), "{entries} entries: {step:?}");
+    // On real nodes the model's lead is smaller than here, and a busy trainer decides later.
+    let ProbationScore { hits, previous_hits, .. } = simulation.counts;
+    assert!(2 * hits > 3 * previous_hits, "{entries} entries: {hits} hits against {previous_hits}");
     simulation
 }
 

@@ -1,13 +1,10 @@
 //! The output of the drill: a line for each step as it happens, and a summary at the end.
 
-use super::{
-    progress::{Observation, comparison},
-    traffic::READS_PER_SECOND,
-};
+use super::progress::{Observation, comparison};
 use crate::{answer::Answer, time::now_ms};
 use predis_cli_common::output;
 use predis_learn::{
-    drill::{CACHE_ENTRIES, CATALOG_KEYS},
+    drill::{CACHE_ENTRIES, CATALOG_KEYS, READS_PER_SECOND},
     evidence::Evidence,
 };
 use predis_model::document::short;

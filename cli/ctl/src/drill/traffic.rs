@@ -4,15 +4,12 @@ use anyhow::anyhow;
 use futures_util::future::try_join_all;
 use predis_cli_common::failure::Failure;
 use predis_client::{CallError, Client};
-use predis_learn::drill::{VALUE_BYTES, Workload};
+use predis_learn::drill::{READS_PER_SECOND, VALUE_BYTES, Workload};
 use std::{
     cell::Cell,
     time::{Duration, Instant},
 };
 use tokio::time::MissedTickBehavior;
-
-/// It gives the trainer a full block at each poll, even if the node samples only a quarter of the keys.
-pub(super) const READS_PER_SECOND: u64 = 400;
 
 /// The number of reads that are sent at once.
 const BATCH_READS: u64 = 40;
