@@ -105,5 +105,5 @@ def demo(place: Place) -> None:
     command = [place.predis, "demo", "--json", "--sabotage"]
     first, second = (json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL)) | {"measured": 0} for _ in "12")
     steps = [step["step"] for step in first["learning"]]
-    place.checks.that(steps == ["refuse", "learn", "refuse", "learn", "try", "promote"], f"the demo's steps: {steps}")
+    place.checks.that(steps == ["refuse", "keep_model", "learn", "try", "promote", "keep_model"], f"the demo's steps: {steps}")
     place.checks.that(first == second, "one seed gives two reports")
