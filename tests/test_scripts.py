@@ -103,6 +103,9 @@ def public_binary(predis):
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_script(request, public_binary, lab, script):
     options = [word for option in options_of(script, request) if option[1] for word in option]
+    if script == "suites":
+        # Predis has other encodings than Redis, as the manual says.
+        options.append("--ignore-encoding")
     env = os.environ | {"PYTHONUNBUFFERED": "1"}
     if script in ("applications", "transactions") and find_program("npm"):
         env["NODE_PATH"] = str(libraries.install_once(libraries.install_from_npm, NPM_PACKAGES) / "node_modules")

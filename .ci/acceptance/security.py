@@ -424,7 +424,7 @@ def command_roles(checks, cluster, node, made, audit):
                     if line[0].endswith("subscribe"):
                         continue
                     # What reaches other clients counts as a write.
-                    if re.match(r"s?publish |script flush|(script|function) kill", " ".join(line)):
+                    if re.match(r"s?publish |script flush|(script|function) kill|partition rebuilds", " ".join(line)):
                         flags = flags | {"write"}
                     forbidden = ("write" in flags and role == "read_only") or "admin" in flags
                     said = client.call(*line)

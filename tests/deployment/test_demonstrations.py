@@ -61,6 +61,8 @@ def test_a_port_in_use_is_reported_before_anything_is_created(customer):
     assert not customer.home.exists()
 
 
+# On a busy machine the shop sends too few requests, and the time that it waits for a core hides the database's.
+@pytest.mark.exclusive
 @pytest.mark.slow
 def test_the_five_demonstrations(lab, browser, customer, subtests):
     """They are one test, because each shows what the earlier ones have left in the deployment."""
