@@ -59,6 +59,10 @@ const DEAD_SHARE: u64 = 14;
 /// Records have similar sizes if they differ by at most one byte in this many, as they do with and without a miss cost.
 const SIMILAR_SHARE: usize = 64;
 
+/// A fitted block is shorter than its maximum by less than one byte in this many. The allocator would not pack a block that is
+/// further below [`SMALL_BYTES`]: see `MIN_BYTES` in `cli/runtime/src/allocator/heap.rs`.
+const SHRINK_SHARE: usize = 8;
+
 /// How many multiples of the record size are compared as the size of a new block.
 const COMPARED_SIZES: usize = 8;
 
@@ -121,17 +125,23 @@ fn records(number: usize, bytes: &[u8], is_wide: bool) -> impl Iterator<Item = (
     })
 }
 
+/// Returns the larger of two record sizes if they are similar.
+#[inline]
+fn larger_if_similar(a_bytes: usize, b_bytes: usize) -> Option<usize> {
+    let (smaller, larger) = (a_bytes.min(b_bytes), a_bytes.max(b_bytes));
+    (larger - smaller <= smaller / SIMILAR_SHARE).then_some(larger)
+}
+
 /// Returns the size, at most `max_bytes`, that wastes least for a block of records of up to `record_bytes`. It is a multiple of
 /// that, but not always the largest, because the allocator rounds it up.
 fn fitted_block_bytes(max_bytes: usize, record_bytes: usize) -> usize {
     let largest_bytes = max_bytes - max_bytes % record_bytes;
-    let waste = |bytes: &usize| {
+    let waste_per_million = |bytes: &usize| {
         let rounding_bytes = bytes.next_multiple_of(PACKED_UNIT_BYTES as usize) - bytes;
-        (rounding_bytes + BLOCK_OVERHEAD_BYTES) * WIDE_BYTES / bytes
+        (rounding_bytes + BLOCK_OVERHEAD_BYTES) * 1_000_000 / bytes
     };
-    // The allocator would not pack a block that is more than an eighth below the smallest size.
-    let sizes = (max_bytes / 8 * 7 + 1..=largest_bytes).rev().step_by(record_bytes);
-    sizes.take(COMPARED_SIZES).min_by_key(waste).unwrap_or(largest_bytes)
+    let sizes = (max_bytes - max_bytes / SHRINK_SHARE + 1..=largest_bytes).rev().step_by(record_bytes);
+    sizes.take(COMPARED_SIZES).min_by_key(waste_per_million).unwrap_or(largest_bytes)
 }
 
 /// The records of one keyspace.
@@ -372,10 +382,8 @@ impl Arena {
         // Scaling by 3/4 before rounding up gives the nearest power of two.
         let wanted_bytes = (best_bytes * 3 / 4).max(4 * record_bytes);
         let block_bytes = wanted_bytes.clamp(SMALL_BYTES, BLOCK_BYTES).next_power_of_two();
-        if record_bytes.abs_diff(self.last_bytes) > record_bytes / SIMILAR_SHARE {
-            return block_bytes;
-        }
-        fitted_block_bytes(block_bytes, record_bytes.max(self.last_bytes))
+        let usual_bytes = larger_if_similar(record_bytes, self.last_bytes);
+        usual_bytes.map_or(block_bytes, |usual_bytes| fitted_block_bytes(block_bytes, usual_bytes))
     }
 
     /// Makes room for a record of `record_bytes` in a narrow block.
@@ -456,9 +464,7 @@ impl Arena {
     #[inline]
     fn note_added(&mut self, at: Place, size_bytes: usize, expire_at_ms: Option<u64>) {
         self.used_bytes += size_bytes as u64;
-        if !(size_bytes..=size_bytes + size_bytes / SIMILAR_SHARE).contains(&self.last_bytes) {
-            self.last_bytes = size_bytes;
-        }
+        self.last_bytes = larger_if_similar(size_bytes, self.last_bytes).unwrap_or(size_bytes);
         if expire_at_ms.is_some() {
             self.note_expiry(at, expire_at_ms);
         }

@@ -330,9 +330,13 @@ pub(crate) fn searched_len(list: Fields<'_>, request: &Request<'_>) -> usize {
     if list.len() < LONG_WORK {
         return list.len();
     }
+    // A request with invalid arguments fails before it visits an element.
     let Ok(search) = Search::parse(request) else { return 0 };
     let len = list.len().min(most(search.max_len));
     let last_match = (search.rank.unsigned_abs() as usize - 1).saturating_add(search.wanted() - 1);
+    if last_match >= PROBED_ELEMENTS {
+        return len;
+    }
     let probed = walk(list, search.rank < 0).take(len.min(PROBED_ELEMENTS));
     if probed.filter(|(_, element)| *element == search.element).nth(last_match).is_some() { 0 } else { len }
 }
