@@ -113,7 +113,12 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
         let is_long = table::is_long(field);
         has_shrunk |= !is_long && put(&mut draft, field, order.in_leaf());
         if is_long || draft.exceeds(LEAF_FIELDS) {
-            let mut table = Box::new(Table::of(draft.leaf(), order, hasher));
+            // A long field needs a hash index at once, so the others need not be sorted for a compact table first.
+            let mut table = Box::new(if is_long && order.is_compact_by_name() {
+                Table::indexed(draft.leaf().pairs(), order, hasher)
+            } else {
+                Table::of(draft.leaf(), order, hasher)
+            });
             table.put_all(is_long.then_some(field).into_iter().chain(fields));
             let grown = table.len() as i64 - before;
             return (Edited::Table(table), grown);

@@ -157,6 +157,18 @@ impl Table {
         table
     }
 
+    /// Creates a table with a hash index. `order` must not be [`Order::Name`].
+    pub(super) fn indexed<'f>(
+        pairs: impl Iterator<Item = Pair<'f>>,
+        order: Order,
+        hasher: KeyHasher,
+    ) -> Table {
+        let hashed = Some(Box::new(Data::new(hasher, (Cost::Memory, false))));
+        let mut table = Table { hashed, ..Table::new(order, hasher) };
+        pairs.for_each(|(name, value)| table.put_indexed((name, Some(value))));
+        table
+    }
+
     /// Returns true if the table has a hash index.
     pub(crate) fn is_indexed(&self) -> bool {
         self.hashed.is_some()
@@ -334,9 +346,7 @@ impl Table {
     /// Moves the fields of a compact table into a hash index.
     #[cold]
     fn build_index(&mut self) {
-        let hashed = Some(Box::new(Data::new(self.hasher, (Cost::Memory, false))));
-        let compact = std::mem::replace(self, Table { hashed, ..Table::new(self.order, self.hasher) });
-        Fields::Table(&compact).iter().for_each(|(name, value)| self.put_indexed((name, Some(value))));
+        *self = Table::indexed(Fields::Table(self).iter(), self.order, self.hasher);
     }
 }
 

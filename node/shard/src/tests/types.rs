@@ -221,6 +221,14 @@ fn a_small_set_of_integers_is_scanned_in_order() {
 }
 
 #[test]
+fn a_long_value_does_not_reorder_a_hash_of_few_fields() {
+    let mut rig = Rig::new();
+    rig.call("HSET k c 1 a 2 d 3");
+    rig.call(&format!("HSET k b {}", "x".repeat(8191)));
+    assert_eq!(words(rig.call("HKEYS k")), ["c", "a", "d", "b"]);
+}
+
+#[test]
 fn sort_without_sorting_selects_in_the_order_of_the_key() {
     let mut rig = Rig::new();
     rig.script(&[("RPUSH list c a d b", ":4"), ("ZADD ranked 4 b 3 d 2 a 1 c", ":4")]);
