@@ -219,7 +219,10 @@ impl Server {
                     background.spawn(self.clone().copy_loaded_scripts());
                     background.spawn(self.clone().run_housekeeping())
                 }
-                ListenerKind::Proxy => background.spawn(self.clone().renew_broadcast_prefixes()),
+                ListenerKind::Proxy => {
+                    self.remember_initial_primary();
+                    background.spawn(self.clone().renew_broadcast_prefixes())
+                }
             };
             loop {
                 let accepted = tokio::select! {
@@ -310,9 +313,6 @@ impl Server {
         }
         let now_us = self.context.clock.mono_us();
         let standalone = self.context.standalone.as_ref().filter(|_| kind == ListenerKind::Proxy);
-        if let Some(standalone) = standalone {
-            self.remember_first_primary(standalone);
-        }
         let sentinel = standalone.filter(|standalone| {
             local_addr.is_some_and(|local_addr| local_addr.port() == standalone.settings().sentinel_port)
         });

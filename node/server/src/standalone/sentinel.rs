@@ -246,10 +246,12 @@ impl Server {
         redis.or_else(|| context.topology.load().primary(context.keyspace_partition()).map(Primary::Member))
     }
 
-    /// Records the primary if none has been yet, so that a client is told even of a change before the first tick.
-    pub(crate) fn remember_first_primary(&self, standalone: &Standalone) {
-        let mut last_primary = lock(&standalone.sentinel.last_primary);
-        *last_primary = last_primary.take().or_else(|| self.current_primary());
+    /// Records the initial primary, so that clients are notified of a failover that happens right after startup. Until there is
+    /// one, clients are directed to this node.
+    pub(crate) fn remember_initial_primary(&self) {
+        let Some(standalone) = &self.context.standalone else { return };
+        let primary = self.current_primary().unwrap_or(Primary::Member(self.context.node()));
+        lock(&standalone.sentinel.last_primary).get_or_insert(primary);
     }
 
     /// Records that the client at `ip` has asked a member for the replicas.
