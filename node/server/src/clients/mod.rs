@@ -75,6 +75,16 @@ impl Clients {
         self.lock().len()
     }
 
+    /// Returns the number of connections for INFO. If they are few enough to visit, it excludes those that have been killed and
+    /// are about to close, so that the effect of CLIENT KILL shows at once.
+    pub(crate) fn connected(&self) -> usize {
+        let open = self.lock();
+        if open.len() > MAX_VISITED_CLIENTS {
+            return open.len();
+        }
+        open.values().filter(|session| !session.is_killed()).count()
+    }
+
     /// Returns the session of the open connection with this id.
     pub(crate) fn get(&self, id: u64) -> Option<Arc<Session>> {
         self.lock().get(&id).cloned()
@@ -136,6 +146,8 @@ mod tests {
         let ids: Vec<u64> = clients.all().iter().map(|session| session.id).collect();
         assert_eq!(ids, [second.session.id, third.session.id]);
         assert_eq!(ids, [2, 3]);
+        second.session.kill();
+        assert_eq!((clients.len(), clients.connected()), (2, 1));
     }
 
     #[test]

@@ -57,7 +57,7 @@ fn run_id(request: &Request<'_>) -> String {
 pub(super) fn clients(request: &Request<'_>, fields: &mut Fields) {
     let tenant_clients =
         request.session.identity().as_ref().map_or(0, |identity| identity.tenant_state.connections());
-    let all_clients = request.server.client_count() as u64;
+    let all_clients = request.server.clients.connected() as u64;
     fields.put("connected_clients", if request.has_cluster_scope() { all_clients } else { tenant_clients });
     fields.put("maxclients", request.server.max_clients());
     let tenant = request.session.tenant();
