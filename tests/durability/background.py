@@ -4,8 +4,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from harness import wait_until
-
 
 @contextmanager
 def repeating(*steps, interval=0):
@@ -24,15 +22,3 @@ def repeating(*steps, interval=0):
             stopping.set()
             for future in running:
                 future.result()
-
-
-class Progress:
-    """Counts the steps that a background client has completed."""
-
-    def __init__(self, stride):
-        self.steps = 0
-        self.stride = stride
-
-    def wait_for_progress(self):
-        goal = self.steps + self.stride
-        wait_until(lambda: self.steps >= goal, f"the background client completes {self.stride} more steps")

@@ -8,8 +8,9 @@ import redis
 from harness import Cluster, wait_until
 from harness.builds import METADATA_VERSION, from_releases
 from harness.peers import Peer
+from harness.waiting import Progress
 
-from .background import Progress, repeating
+from .background import repeating
 
 KEYS = [f"{{swap}}{number}" for number in range(60)]
 SPARE = "{swap}spare"
@@ -57,7 +58,7 @@ class Swapper(Progress):
         one, other = self.rng.sample(KEYS, 2)
         try:
             self.rng.choice(self.nodes).client.pipeline().rename(one, SPARE).rename(other, one).rename(SPARE, other).execute()
-            self.steps += 1
+            self.acknowledged += 1
         except redis.RedisError:
             pass
 

@@ -6,9 +6,10 @@ import redis
 from harness import Cluster, wait_until
 from harness.builds import from_releases
 from harness.peers import Peer
+from harness.waiting import Progress
 from search import catalog
 
-from .background import Progress, repeating
+from .background import repeating
 
 DATABASES = range(3)
 KEYS = 20_000
@@ -44,13 +45,14 @@ class Rotation(Progress):
     """Keeps swapping database 0 with the others, and lets one more field of its hash expire each time."""
 
     def __init__(self, node):
-        super().__init__(stride=20)
+        super().__init__()
         self.client = node.connect()
 
     def step(self):
         try:
-            self.client.pipeline().hexpire("hash", 10_000, self.steps % FIELDS).swapdb(0, 1 + self.steps % 2).execute()
-            self.steps += 1
+            field, database = self.acknowledged % FIELDS, 1 + self.acknowledged % 2
+            self.client.pipeline().hexpire("hash", 10_000, field).swapdb(0, database).execute()
+            self.acknowledged += 1
         except redis.ConnectionError:
             pass
 

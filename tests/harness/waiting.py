@@ -27,3 +27,16 @@ def assert_stays(condition, description, seconds):
         if time.monotonic() > deadline:
             return
         time.sleep(0.2)
+
+
+class Progress:
+    """Counts the acknowledged steps of a background client."""
+
+    def __init__(self, stride: int = 20) -> None:
+        self.acknowledged = 0
+        self.stride = stride
+
+    def wait_for_progress(self, steps: int | None = None) -> None:
+        """Waits for this many further steps, or by default for one stride."""
+        goal = self.acknowledged + (steps or self.stride)
+        wait_until(lambda: self.acknowledged >= goal, f"the background client has completed {goal} steps")
