@@ -86,6 +86,8 @@ def options_of(script, request):
                 ("--redis-py", os.environ.get("REDIS_PY_SOURCE")),
                 ("--cache", CACHE / "suites.json"),
                 redis_source,
+                # Predis has other encodings than Redis, as the manual says.
+                ("--ignore-encoding",),
             ]
         case "upgrade":
             return [("--old", request.getfixturevalue("old_predis"))]
@@ -102,10 +104,7 @@ def public_binary(predis):
 
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_script(request, public_binary, lab, script):
-    options = [word for option in options_of(script, request) if option[1] for word in option]
-    if script == "suites":
-        # Predis has other encodings than Redis, as the manual says.
-        options.append("--ignore-encoding")
+    options = [word for option in options_of(script, request) if option[-1] for word in option]
     env = os.environ | {"PYTHONUNBUFFERED": "1"}
     if script in ("applications", "transactions") and find_program("npm"):
         env["NODE_PATH"] = str(libraries.install_once(libraries.install_from_npm, NPM_PACKAGES) / "node_modules")
