@@ -197,6 +197,11 @@ def test_a_replica_that_misses_150_mb_needs_no_full_sync(lab):
     retry(client.set, "first", 1)
     cluster.wait_replicated()
     pages = full_sync_pages(primary)
+
+    def has_applied_everything():
+        replicated_bytes = direct_client(replica, login).info()["used_memory_copies"]
+        return replicated_bytes == pytest.approx(client.info()["used_memory"], abs=500_000)
+
     for pause_s in [0.5, 6]:
         with replica.paused():
             resume_at = time.monotonic() + pause_s
@@ -204,9 +209,9 @@ def test_a_replica_that_misses_150_mb_needs_no_full_sync(lab):
                 retry(client.set, f"{pause_s}:{i}", "." * 1_000_000)
             time.sleep(max(0, resume_at - time.monotonic()))
         cluster.activate().wait_replicated()
+        # The replica applies the last entries only when it learns that they are committed.
+        wait_until(has_applied_everything, "the replica uses as much memory as the primary")
         assert full_sync_pages(primary) == pages
-        replicated_bytes = direct_client(replica, login).info()["used_memory_copies"]
-        assert replicated_bytes == pytest.approx(client.info()["used_memory"], abs=500_000)
 
 
 EXPIRING = {
