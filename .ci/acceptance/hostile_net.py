@@ -26,7 +26,8 @@ def prepare():
     run("mount", "-t", "tmpfs", "hostile", "/run")
     pathlib.Path("/run/netns").mkdir()
     run("ip", "link", "set", "lo", "up")
-    run("ip", "link", "add", "bridge", "type", "bridge")
+    # Without its own MAC address, a bridge takes the lowest among its ports, so a new port would outdate all ARP caches.
+    run("ip", "link", "add", "bridge", "address", "02:00:00:00:00:01", "type", "bridge")
     run("ip", "addr", "add", f"{CLIENTS}/24", "dev", "bridge")
     run("ip", "link", "set", "bridge", "up")
 
