@@ -17,12 +17,12 @@ OLD_IMAGE = "predis-demonstration:old"
 
 
 def services_that_use_green(customer):
-    # The console restarts with the new image at the end.
+    # The console restarts with the new image at the end, and then lists no nodes until its first poll.
     with suppress(OSError):
         if customer.targets().get("green-3:9090") == "up":
             yield "prometheus"
         nodes = {node["name"]: node for node in customer.api("/api/cluster")["nodes"]}
-        if not any(nodes[name]["primaries"] for name in NODES):
+        if nodes and not any(nodes[name]["primaries"] for name in NODES):
             if customer.api("/api/keys/value?key=kept", "admin"):
                 yield "console"
             if customer.api("/api/learning")["trainer"] == "active":
