@@ -101,9 +101,8 @@ pub(crate) fn edit(leaf: &mut [u8], fields: &[u8], order: Order, hasher: KeyHash
         return (Edited::Leaf(whole), count);
     }
     if before == 0
-        && order.is_compact_by_name()
         && exceeds_leaf(fields.clone())
-        && let Some(table) = Table::compact_at_once(fields.clone(), order, hasher)
+        && let Some(table) = Table::at_once(fields.clone(), order, hasher)
     {
         let count = table.len() as i64;
         return (Edited::Table(Box::new(table)), count);
@@ -204,5 +203,34 @@ mod tests {
             written_at_once += 1;
         }
         assert!(written_at_once > 100);
+    }
+
+    #[test]
+    fn a_sorted_set_that_is_built_at_once_equals_one_that_is_edited() {
+        let hasher = KeyHasher::new([1, 2]);
+        for (count, scores) in [(129, 1), (3_000, 1), (3_000, 7), (20_000, u64::MAX)] {
+            let mut rng = SplitMix64::new(count);
+            let mut members: Vec<_> =
+                (0..count).map(|at| (format!("member:{at}"), rng.below(scores).to_be_bytes())).collect();
+            let pack = |members: &[(String, [u8; 8])]| {
+                packed::pack(members.iter().map(|(name, score)| (name.as_bytes(), Some(&score[..]))))
+            };
+            let fields = pack(&members);
+            let mut built = Table::at_once(Unpack(&fields), Order::Score, hasher).unwrap();
+            let mut edited = Table::new(Order::Score, hasher);
+            edited.put_all(Unpack(&fields));
+            let changes = members
+                .iter()
+                .step_by(3)
+                .map(|(name, score)| (name.as_bytes(), (score[7] % 2 == 0).then_some(&b"changed!"[..])));
+            let changes = packed::pack(changes);
+            for _ in 0..2 {
+                assert!(Fields::Table(&built).iter().eq(Fields::Table(&edited).iter()), "{count} members");
+                assert_eq!(built.cost(), edited.cost());
+                assert_eq!(built.put_all(Unpack(&changes)), edited.put_all(Unpack(&changes)));
+            }
+            members.push(members[5].clone());
+            assert!(Table::at_once(Unpack(&pack(&members)), Order::Score, hasher).is_none());
+        }
     }
 }

@@ -59,8 +59,8 @@ impl Node {
         Node { len: leaf.len(), prefix, body: Body::Leaf(bytes.into()) }
     }
 
-    /// Creates a leaf from as many of the first fields as fit, and removes them from `pairs`. They must be sorted by name.
-    pub(super) fn take_leaf(pairs: &mut &[Pair<'_>]) -> Node {
+    /// Creates a leaf from as many of the first fields as fit, and removes them from `pairs`. They must be in `order`.
+    pub(super) fn take_leaf(pairs: &mut &[Pair<'_>], order: Order) -> Node {
         // A leaf has a short head, and at most two bytes for each length.
         let mut size_bytes = 8;
         let fits = |(name, value): &&Pair<'_>| {
@@ -70,7 +70,7 @@ impl Node {
         let count = pairs.iter().take(LEAF_FIELDS).take_while(fits).count().max(1);
         let (taken, rest) = pairs.split_at(count);
         *pairs = rest;
-        Node::from_leaf(written(taken.iter().copied()), Order::Name)
+        Node::from_leaf(written(taken.iter().copied()), order)
     }
 
     fn from_children(children: Vec<Node>) -> Node {

@@ -123,9 +123,38 @@ impl Table {
         }
     }
 
-    /// Creates a compact table for a whole hash or set, without a search for each field. Returns `None` if the fields need a
-    /// hash index, or include a removal or a name twice.
-    pub(super) fn compact_at_once(fields: Unpack<'_>, order: Order, hasher: KeyHasher) -> Option<Table> {
+    /// Creates a table for a whole collection, without a search in its tree for each field. Returns `None` if the fields include
+    /// a removal or a name twice, or if that is no faster than adding them one by one.
+    pub(super) fn at_once(fields: Unpack<'_>, order: Order, hasher: KeyHasher) -> Option<Table> {
+        match order {
+            Order::Arrival | Order::Expiry => Table::compact_at_once(fields, order, hasher),
+            Order::Score => Table::scored_at_once(fields, hasher),
+            Order::Name => None,
+        }
+    }
+
+    /// Implements [`Table::at_once`] for a sorted set that needs a hash index.
+    fn scored_at_once(fields: Unpack<'_>, hasher: KeyHasher) -> Option<Table> {
+        if CompactSize::of(Order::Score, fields.clone()).is_some() {
+            return None;
+        }
+        let mut table = Table::indexed(std::iter::empty(), Order::Score, hasher);
+        let mut scores: Vec<Pair<'_>> = Vec::new();
+        for field @ (name, value) in fields {
+            scores.push((name, score(value?)));
+            if put_hashed(table.hashed.as_mut()?, None, field).is_some() {
+                return None;
+            }
+            table.account(field, None);
+        }
+        // The members of a copy are in order already, which the sort detects in one pass.
+        scores.sort_unstable_by(|left, right| Target::new(Order::Score, *right).position_of(*left));
+        table.tree = Tree::from_sorted(&scores, Order::Score);
+        Some(table)
+    }
+
+    /// Implements [`Table::at_once`] for a hash or a set that needs no hash index.
+    fn compact_at_once(fields: Unpack<'_>, order: Order, hasher: KeyHasher) -> Option<Table> {
         let mut pairs: Vec<Pair<'_>> = Vec::with_capacity(MAX_COMPACT_LEN);
         let mut fields = fields.inspect(|(name, value)| pairs.extend(value.map(|value| (*name, value))));
         let CompactSize { len, max_len, cost } = CompactSize::of(order, &mut fields)?;
@@ -134,7 +163,7 @@ impl Table {
             pairs.sort_unstable_by_key(|(name, _)| *name);
             pairs.dedup_by(|left, right| same(left.0, right.0));
         }
-        let tree = (pairs.len() == len).then(|| Tree::from_sorted(&pairs))?;
+        let tree = (pairs.len() == len).then(|| Tree::from_sorted(&pairs, Order::Name))?;
         let mut table = Table { tree, cost, max_compact_len: max_len as u16, ..Table::new(order, hasher) };
         table.refresh_earliest();
         Some(table)
@@ -147,7 +176,7 @@ impl Table {
         table.tree = if order.is_compact_by_name() {
             let mut pairs: Vec<Pair<'_>> = leaf.pairs().collect();
             pairs.sort_unstable();
-            Tree::from_sorted(&pairs)
+            Tree::from_sorted(&pairs, Order::Name)
         } else {
             Tree::from_leaf(leaf, order)
         };

@@ -28,11 +28,11 @@ impl Tree {
         Tree { first: Node::from_leaf(leaf.0[..leaf.size_bytes()].to_vec(), order), ..Tree::default() }
     }
 
-    /// Creates a tree with full leaves from fields that are sorted by name, with each name once.
-    pub(super) fn from_sorted(mut pairs: &[Pair<'_>]) -> Tree {
+    /// Creates a tree with full leaves from fields that are in `order`, with each name once.
+    pub(super) fn from_sorted(mut pairs: &[Pair<'_>], order: Order) -> Tree {
         let mut tree = Tree::default();
         while !pairs.is_empty() {
-            let leaf = Node::take_leaf(&mut pairs);
+            let leaf = Node::take_leaf(&mut pairs, order);
             if tree.first.is_empty() {
                 tree.first = leaf;
             } else {
@@ -209,7 +209,7 @@ mod tests {
             let model: Model =
                 (0..count).map(|at: u32| (at.to_be_bytes().into(), vec![7; value_bytes])).collect();
             let pairs: Vec<Pair<'_>> = model.iter().map(|(name, value)| (&name[..], &value[..])).collect();
-            let tree = Tree::from_sorted(&pairs);
+            let tree = Tree::from_sorted(&pairs, Order::Name);
             assert_eq!(tree.len(), model.len());
             verify(&tree, &model);
         }
