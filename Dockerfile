@@ -5,7 +5,7 @@
 # Without BuildKit, Docker runs every stage, even an unused one. So the two sources of the root file system are ONBUILD
 # instructions, which run only in the stage `rootfs`, and a prebuilt binary does not pull the Rust image.
 ARG ROOTFS
-ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG RUST_IMAGE=rust:1.100.1-bookworm
 ARG NO_TOOLCHAIN=${ROOTFS:+scratch}
 
 # checkov:skip=CKV_DOCKER_7:the arguments name a tagged image and the stages of this file

@@ -48,7 +48,7 @@ SCRIPTS = [
 ]
 
 NPM_PACKAGES = [
-    "bullmq@6.9.0",
+    "bullmq@6.9.14",
     IOREDIS,
     "redis@6.4.0",
     "socket.io@4.8.4",

@@ -1,7 +1,7 @@
 //! A cluster's live configuration, held against the technical controls of a standard. Certifies nothing.
 
 use crate::{error::Error, render::environment};
-use minijinja::AutoEscape;
+use minijinja::{AutoEscape, value::Serde};
 use predis_client::Metrics;
 use predis_proto::admin::{Event, Setting, StatusReply, User, UserRole};
 use serde::{Deserialize, Serialize};
@@ -298,5 +298,6 @@ pub fn check(standard: Standard, facts: &Facts) -> Vec<Finding> {
 /// # Errors
 /// When one of these is missing.
 pub fn page(report: &serde_json::Value) -> Result<String, Error> {
-    Ok(environment(AutoEscape::Html).render_str(include_str!("../templates/compliance.html"), report)?)
+    Ok(environment(AutoEscape::Html)
+        .render_str(include_str!("../templates/compliance.html"), Serde(report))?)
 }

@@ -113,7 +113,7 @@ impl Workload {
         let align = 1 << self.rng.below(5);
         let offset = self.rng.below(60_000) * align;
         let row_bytes = (self.rng.below(30) * align) as u32;
-        Some(Rows { ring: RING, offset, row_bytes }).filter(|_| self.rng.below(4) > 0)
+        (self.rng.below(4) > 0).then_some(Rows { ring: RING, offset, row_bytes })
     }
 
     /// Stores a key, with a value from the host or from the ring.

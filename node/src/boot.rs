@@ -36,7 +36,7 @@ use predis_raft::{MetaRaft, MetadataDisk, Options, last_known_addresses};
 use predis_rollout::Labels;
 use predis_status::{Status, http};
 use predis_tls::Tls;
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
 /// The node's long-running tasks. An error from any of them is fatal to the node.
@@ -153,11 +153,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
 }
 
 /// Replies LOADING on the RESP ports until it is dropped.
-async fn reject_clients(
-    config: &NodeConfig,
-    resp: &SharedListener,
-    proxy: Option<&SharedListener>,
-) -> Infallible {
+async fn reject_clients(config: &NodeConfig, resp: &SharedListener, proxy: Option<&SharedListener>) -> ! {
     let proxy = Vec::from_iter(proxy.cloned());
     let reject_at_proxy = async {
         match config.standalone {

@@ -16,7 +16,7 @@ use predis_io::{Pending, SharedListener};
 use predis_meta::{ClusterState, TenantPlacement};
 use predis_settings::Settings;
 use predis_types::TenantId;
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 /// How long new client connections wait to be accepted while the node does not serve. A start usually takes less.
 const ACCEPT_DELAY: Duration = Duration::from_secs(3);
@@ -25,7 +25,7 @@ const ACCEPT_DELAY: Duration = Duration::from_secs(3);
 ///
 /// A connection that is accepted here is closed when the node begins to serve. Programs that start together with their Redis do
 /// not expect that, so it is better for them to wait.
-pub(crate) async fn delay_then_reject(listeners: Vec<SharedListener>) -> Infallible {
+pub(crate) async fn delay_then_reject(listeners: Vec<SharedListener>) -> ! {
     tokio::time::sleep(ACCEPT_DELAY).await;
     predis_server::reject_all_commands(listeners).await
 }

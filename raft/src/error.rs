@@ -1,7 +1,9 @@
 //! The errors of starting Raft, of proposals and reads, and of majority recovery.
 
-use crate::transport::{CallError, internal};
-use openraft::error::Fatal;
+use crate::{
+    transport::{CallError, internal},
+    types::Fatal,
+};
 use predis_meta::{Rejected, VersionTooOld};
 use predis_types::NodeId;
 use std::collections::BTreeSet;
@@ -30,8 +32,8 @@ pub enum StartError {
     Raft(String),
 }
 
-impl From<Fatal<u64>> for StartError {
-    fn from(error: Fatal<u64>) -> StartError {
+impl From<Fatal> for StartError {
+    fn from(error: Fatal) -> StartError {
         StartError::Raft(error.to_string())
     }
 }
@@ -68,7 +70,7 @@ impl ProposeError {
         matches!(self, ProposeError::Unavailable(_))
     }
 
-    pub(crate) fn from_fatal(error: Fatal<u64>) -> ProposeError {
+    pub(crate) fn from_fatal(error: Fatal) -> ProposeError {
         ProposeError::Unavailable(error.to_string())
     }
 

@@ -11,11 +11,11 @@ use crate::{
     disk::SyncTimer,
     generation::Generation,
     state_machine::SnapshotStatus,
-    types::{Entry, LogId, StorageError, TypeConfig, Vote},
+    types::{Entry, LogId, TypeConfig, Vote},
 };
 use openraft::{
-    LogState, OptionalSend, RaftLogReader, StorageIOError,
-    storage::{LogFlushed, RaftLogStorage},
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
 use predis_io::{
     Disk,
@@ -66,14 +66,6 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     serde_json::from_slice(bytes).map_err(invalid)
 }
 
-fn read_error(error: io::Error) -> StorageError {
-    StorageIOError::read_logs(&error).into()
-}
-
-fn write_error(error: io::Error) -> StorageError {
-    StorageIOError::write_logs(&error).into()
-}
-
 fn index_of(key: &[u8]) -> io::Result<u64> {
     key.try_into().map(u64::from_be_bytes).map_err(invalid)
 }
@@ -90,9 +82,16 @@ impl LogStore {
         LogStore { snapshot: Some(snapshot), ..self }
     }
 
-    /// Returns true if the stored vote shows that this member was the leader when it last ran.
+    /// Reads the vote at startup. Returns true if it shows that this member was the leader when it last ran.
     pub fn was_leader(&self) -> io::Result<bool> {
-        Ok(self.load(VOTE)?.is_some_and(|vote| self.is_elected_by(&vote)))
+        let vote = self.load(VOTE)?.unwrap_or_else(|| Vote::new(0, 0));
+        let leader = vote.leader_id();
+        self.probe.event(Event::VoteLoaded {
+            term: leader.term,
+            candidate: leader.node_id,
+            committed: vote.is_committed(),
+        });
+        Ok(vote.is_committed() && leader.node_id == self.me.0)
     }
 
     /// Durably stores the identifier of the latest majority recovery that this member has joined.
@@ -113,11 +112,6 @@ impl LogStore {
 
     async fn sync(&self) -> io::Result<()> {
         self.sync_timer.measure(self.disk.sync()).await
-    }
-
-    /// Returns true if `vote` shows that this member was elected.
-    fn is_elected_by(&self, vote: &Vote) -> bool {
-        vote.is_committed() && vote.leader_id().node_id == self.me.0
     }
 
     fn load<T: DeserializeOwned>(&self, key: &[u8]) -> io::Result<Option<T>> {
@@ -243,75 +237,65 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
-    async fn try_get_log_entries<R>(&mut self, range: R) -> Result<Vec<Entry>, StorageError>
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        self.entries(from, to).map_err(read_error)
+        self.entries(from, to)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.first_entries(start, end, MESSAGE_BYTES).map_err(read_error)
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.first_entries(start, end, MESSAGE_BYTES)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        self.load(VOTE)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let purged: Option<LogId> = self.load(PURGED).map_err(read_error)?;
-        Ok(LogState { last_purged_log_id: purged, last_log_id: self.last_log_id().map_err(read_error)? })
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        let purged: Option<LogId> = self.load(PURGED)?;
+        Ok(LogState { last_purged_log_id: purged, last_log_id: self.last_log_id()? })
     }
 
     async fn get_log_reader(&mut self) -> Self {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        self.persist_vote(vote).await.map_err(|error| StorageIOError::write_vote(&error).into())
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.persist_vote(vote).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        let vote: Option<Vote> = self.load(VOTE).map_err(|error| StorageIOError::read_vote(&error))?;
-        let seen = vote.unwrap_or_default();
-        self.probe.event(Event::VoteLoaded {
-            term: seen.leader_id().term,
-            candidate: seen.leader_id().node_id,
-            committed: seen.is_committed(),
-        });
-        // openraft would let a restarted leader continue in the same term. But a power loss may have dropped unsynced entries
-        // that its followers stored and that were committed. It would then write different entries with the same ids. Clearing
-        // `committed` forces it to win a new election.
-        Ok(vote.map(|vote| Vote { committed: vote.committed && !self.is_elected_by(&vote), ..vote }))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         // The commit index needs no sync. If a crash loses it, entries are applied later, when the leader sends it again.
-        self.store(COMMITTED, &committed).map_err(write_error)
+        self.store(COMMITTED, &committed)
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
-        Ok(self.load::<Option<LogId>>(COMMITTED).map_err(read_error)?.flatten())
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self.load::<Option<LogId>>(COMMITTED)?.flatten())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.append_entries(entries.into_iter()).await.map_err(write_error)?;
-        callback.log_io_completed(Ok(()));
+        self.append_entries(entries.into_iter()).await?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.remove_range(log_id.index, u64::MAX).map_err(write_error)?;
-        self.sync().await.map_err(write_error)
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.remove_range(last.map_or(0, |last| last.index + 1), u64::MAX)?;
+        self.sync().await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         // Wait until the snapshot is on disk: when openraft installs one, it purges the log before the file is complete.
         if let Some(snapshot) = &mut self.snapshot {
             let saved =
@@ -323,26 +307,27 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                     "cannot purge log entries up to {log_id}, because the snapshot that replaces them \
                          was not saved: {failure}"
                 );
-                return Err(write_error(io::Error::other(text)));
+                return Err(io::Error::other(text));
             }
             debug_assert!(snapshot.borrow().last >= Some(log_id), "a saved snapshot must cover the purge");
         }
         // Store the purge point first. Otherwise a crash could leave a log whose first entries are missing without explanation.
-        self.store(PURGED, &log_id).map_err(write_error)?;
-        self.sync().await.map_err(write_error)?;
-        self.remove_range(0, log_id.index + 1).map_err(write_error)
+        self.store(PURGED, &log_id)?;
+        self.sync().await?;
+        self.remove_range(0, log_id.index + 1)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use crate::types::log_id;
+    use openraft::EntryPayload;
     use predis_io::MemoryDisk;
     use predis_types::probe::NoProbe;
 
     fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(1, 1), index)
+        log_id(1, 1, index)
     }
 
     async fn log_of(indexes: impl Iterator<Item = u64>, bytes: usize) -> LogStore {

@@ -68,6 +68,8 @@ impl Options {
             election_timeout_max: ms(self.timing.election_max),
             // `MetaRaft::run_elections` starts the elections.
             enable_elect: false,
+            // A restarted leader would campaign without Pre-Vote, and could depose its successor.
+            enable_leader_restore: Some(false),
             install_snapshot_timeout: 5_000,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: self.snapshot_every,

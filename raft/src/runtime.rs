@@ -1,16 +1,13 @@
-//! The runtime for openraft: tokio, with seedable randomness and longer timeouts.
+//! The runtime for openraft: tokio, with seedable randomness.
 //!
 //! openraft draws its election timeouts from the runtime. Inside [`seeded`], each task's draws are derived from the seed, so a
 //! simulation is reproducible. Outside, they come from the operating system.
-//!
-//! openraft times a call out after one heartbeat interval. This runtime extends its timeouts, because the transport enforces its
-//! own, which adapt to the measured latency.
 
-use crate::transport::VOTE_SYNC_TIMEOUT;
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use predis_types::mix64;
 use rand::{SeedableRng, rngs::SmallRng};
-use std::{cell::Cell, future::Future, time::Duration};
+use std::{cell::Cell, time::Duration};
 
 tokio::task_local! {
     static SEED: Cell<u64>;
@@ -32,20 +29,29 @@ pub(crate) fn next_random() -> u64 {
 }
 
 /// The tokio runtime with seedable randomness.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct SeededRuntime;
+#[derive(Debug)]
+pub struct SeededRuntime(TokioRuntime);
 
 impl AsyncRuntime for SeededRuntime {
     type JoinError = tokio::task::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = tokio::task::JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
-    type Instant = tokio::time::Instant;
+    type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = SmallRng;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiver<T: OptionalSend> = tokio::sync::oneshot::Receiver<T>;
-    type OneshotReceiverError = tokio::sync::oneshot::error::RecvError;
+    type Mpsc = TokioMpsc;
+    type Watch = TokioWatch;
+    type Oneshot = TokioOneshot;
+    type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
+
+    fn new(threads: usize) -> SeededRuntime {
+        SeededRuntime(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
+    }
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -61,21 +67,21 @@ impl AsyncRuntime for SeededRuntime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        tokio::time::sleep_until(deadline)
+        TokioRuntime::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(duration + VOTE_SYNC_TIMEOUT, future)
+        tokio::time::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(deadline, future)
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
@@ -85,19 +91,12 @@ impl AsyncRuntime for SeededRuntime {
     fn thread_rng() -> Self::ThreadLocalRng {
         SmallRng::seed_from_u64(next_random())
     }
-
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        TokioRuntime::oneshot()
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::RngCore;
+    use rand::Rng;
 
     async fn draws(seed: u64) -> Vec<u64> {
         seeded(seed, async {

@@ -3,11 +3,10 @@
 //! The file is replaced atomically. If its checksum is wrong, none of it is used, and the error names the file.
 
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership};
-use openraft::BasicNode;
 use predis_io::Disk;
 use predis_meta::{ClusterState, decode_state};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, io, io::Cursor};
+use std::{collections::BTreeMap, io};
 
 /// The name of the snapshot file in the data directory.
 pub const FILE: &str = "snapshot";
@@ -25,7 +24,7 @@ pub(crate) struct Applied {
 #[derive(Serialize, Deserialize)]
 struct Body {
     last: Option<LogId>,
-    membership: openraft::StoredMembership<u64, BasicNode>,
+    membership: StoredMembership,
     // The encoded `ClusterState`, in a format version that every member can read.
     state: String,
 }
@@ -64,14 +63,8 @@ impl Applied {
 
     /// Returns this state as an openraft snapshot.
     pub(crate) fn snapshot(&self) -> io::Result<Snapshot> {
-        let id =
-            self.last.map_or_else(|| "0".to_owned(), |last| format!("{}-{}", last.leader_id, last.index));
-        let meta = SnapshotMeta {
-            last_log_id: self.last,
-            last_membership: self.membership.clone(),
-            snapshot_id: id,
-        };
-        Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(self.encode()?)) })
+        let meta = SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() };
+        Ok(Snapshot { meta, snapshot: self.encode()? })
     }
 
     /// Reads the snapshot file. Returns `None` if there is none yet.

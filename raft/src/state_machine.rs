@@ -5,10 +5,12 @@
 
 use crate::{
     snapshot::Applied,
-    types::{Entry, LogId, Response, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig},
+    types::{Entry, LogId, Response, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig},
 };
+use futures_util::{Stream, TryStreamExt};
 use openraft::{
-    AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError, storage::RaftStateMachine,
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 use predis_io::Disk;
 use predis_meta::{ClusterState, decode_command};
@@ -19,7 +21,6 @@ use predis_types::{
 use std::{
     collections::BTreeMap,
     io,
-    io::Cursor,
     sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::sync::watch;
@@ -102,13 +103,13 @@ impl StateMachine {
         lock(&self.applied)
     }
 
-    async fn save(&self, applied: &Applied) -> Result<(), StorageError> {
+    async fn save(&self, applied: &Applied) -> io::Result<()> {
         let _saving = self.saving.lock().await;
         let last = self.saved.borrow().last;
         if applied.last > last || last.is_none() {
             if let Err(error) = applied.save(self.disk.as_ref()).await {
                 self.record_failure(&error);
-                return Err(write_error(error));
+                return Err(error);
             }
             self.saved.send_modify(|saved| saved.last = applied.last);
         }
@@ -121,12 +122,29 @@ impl StateMachine {
         let mut applied = self.lock().clone();
         let next = applied.last.map_or(0, |last| last.index + 1);
         for entry in entries(next)? {
-            apply_to(&mut applied, entry).map_err(io::Error::other)?;
+            apply_to(&mut applied, entry)?;
         }
         Ok(applied)
     }
 
-    fn apply_entry(&self, applied: &mut Applied, entry: Entry) -> Result<Response, StorageError> {
+    /// Applies entries, and publishes the resulting state before it replies to their proposers.
+    fn apply_batch(&self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+        let mut applied = self.lock();
+        let replies: io::Result<Vec<_>> = entries
+            .into_iter()
+            .map(|(entry, responder)| Ok((responder, self.apply_entry(&mut applied, entry)?)))
+            .collect();
+        self.publish.send_replace(Published::of(&applied));
+        drop(applied);
+        for (responder, response) in replies? {
+            if let Some(responder) = responder {
+                responder.send(response);
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_entry(&self, applied: &mut Applied, entry: Entry) -> io::Result<Response> {
         let index = entry.log_id.index;
         let response = apply_to(applied, entry)?;
         // Hashing the whole state is expensive, so it is done only when a test or the simulator observes the events.
@@ -137,7 +155,7 @@ impl StateMachine {
     }
 }
 
-fn apply_to(applied: &mut Applied, entry: Entry) -> Result<Response, StorageError> {
+fn apply_to(applied: &mut Applied, entry: Entry) -> io::Result<Response> {
     let index = entry.log_id.index;
     let response = match entry.payload {
         EntryPayload::Blank => {
@@ -157,8 +175,7 @@ fn apply_to(applied: &mut Applied, entry: Entry) -> Result<Response, StorageErro
         }
         EntryPayload::Normal(proposal) => {
             let command = decode_command(proposal.command.as_bytes()).map_err(|error| {
-                let reason = AnyError::error(format!("entry {index}: {error}"));
-                StorageError::from(StorageIOError::apply(entry.log_id, reason))
+                io::Error::new(io::ErrorKind::InvalidData, format!("entry {index}: {error}"))
             })?;
             Response::Applied(applied.state.apply(index, &command))
         }
@@ -167,62 +184,40 @@ fn apply_to(applied: &mut Applied, entry: Entry) -> Result<Response, StorageErro
     Ok(response)
 }
 
-fn read_error(error: io::Error) -> StorageError {
-    StorageIOError::read_snapshot(None, &error).into()
-}
-
-fn write_error(error: io::Error) -> StorageError {
-    StorageIOError::write_snapshot(None, &error).into()
-}
-
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let applied = self.lock().clone();
         self.save(&applied).await?;
-        applied.snapshot().map_err(write_error)
+        applied.snapshot()
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let applied = self.lock();
         Ok((applied.last, applied.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut applied = self.lock();
-        let responses: Result<_, StorageError> =
-            entries.into_iter().map(|entry| self.apply_entry(&mut applied, entry)).collect::<Result<_, _>>();
-        self.publish.send_replace(Published::of(&applied));
-        if let Err(error) = &responses {
-            self.record_failure(error);
-        }
-        responses
+        // Publishing copies the state, so it is done once for a batch.
+        let entries = entries.try_collect().await;
+        entries.and_then(|entries| self.apply_batch(entries)).inspect_err(|error| self.record_failure(error))
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::new(Cursor::new(Vec::new())))
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
-        let mut received = Applied::decode(snapshot.get_ref()).map_err(|error| {
-            self.record_failure(&error);
-            read_error(error)
-        })?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
+        let mut received = Applied::decode(&snapshot).inspect_err(|error| self.record_failure(error))?;
         // Prefer the log id and membership in `meta` to those in the snapshot data, because openraft's own state uses `meta`.
         received.last = meta.last_log_id;
         received.membership = meta.last_membership.clone();
@@ -234,8 +229,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let Some(saved) = Applied::load(self.disk.as_ref()).map_err(read_error)? else { return Ok(None) };
-        saved.snapshot().map(Some).map_err(read_error)
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Applied::load(self.disk.as_ref())?.map(|saved| saved.snapshot()).transpose()
     }
 }

@@ -3,10 +3,11 @@
 //! Log entries carry commands in their versioned encoding, so Raft itself never depends on a metadata version. The leader encodes
 //! them in a version that every member can read.
 
-use crate::runtime::SeededRuntime;
+use crate::{runtime::SeededRuntime, state_machine::StateMachine};
+use openraft::{alias, vote::leader_id_adv::CommittedLeaderId};
 use predis_meta::{Outcome, Rejected};
 use serde::{Deserialize, Serialize};
-use std::{fmt, io::Cursor};
+use std::fmt;
 
 /// A metadata command in its versioned encoding, as it is stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,18 +44,24 @@ openraft::declare_raft_types!(
     pub TypeConfig:
         D = Proposal,
         R = Response,
-        NodeId = u64,
-        Node = openraft::BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Cursor<Vec<u8>>,
         AsyncRuntime = SeededRuntime,
 );
 
-pub(crate) type Vote = openraft::Vote<u64>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::BasicNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, openraft::BasicNode>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
+/// The content of a snapshot file.
+pub(crate) type SnapshotData = Vec<u8>;
+
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type Payload = alias::EntryPayloadOf<TypeConfig>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotData>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type Fatal = openraft::errors::Fatal<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Returns the id of the entry that `leader` appended at `index` in `term`.
+pub(crate) fn log_id(term: u64, leader: u64, index: u64) -> LogId {
+    LogId::new(CommittedLeaderId { term, node_id: leader }, index)
+}

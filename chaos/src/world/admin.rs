@@ -15,7 +15,6 @@ use predis_resp::Protocol;
 use predis_types::{TenantId, lock};
 use std::{
     collections::VecDeque,
-    convert::Infallible,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -59,7 +58,7 @@ impl AdminQueue {
 
     /// Executes requests in order until the process ends. Errors are ignored, because callers watch the cluster for the
     /// effect.
-    pub(super) async fn execute(&self, node: u64, status: &Status) -> Infallible {
+    pub(super) async fn execute(&self, node: u64, status: &Status) -> ! {
         let meta = status.meta();
         loop {
             let next = lock(&self.waiting).pop_front();

@@ -5,7 +5,7 @@ use crate::home;
 use crate::pem_file;
 use anyhow::{Context, anyhow};
 use data_encoding::HEXLOWER_PERMISSIVE;
-use rand::{RngCore, rngs::OsRng};
+use rand::{TryRng, rngs::SysRng};
 use rcgen::{KeyPair, PKCS_ED25519};
 use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
 use std::{
@@ -41,7 +41,7 @@ impl KeyArgs {
 pub fn secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, Failure> {
     create_if_missing(path, || {
         let mut secret = Zeroizing::new([0; 32]);
-        OsRng.try_fill_bytes(&mut *secret)?;
+        SysRng.try_fill_bytes(&mut *secret).map_err(std::io::Error::other)?;
         Ok(HEXLOWER_PERMISSIVE.encode(&*secret) + "\n")
     })?;
     existing_secret(path)

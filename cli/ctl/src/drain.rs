@@ -58,7 +58,7 @@ pub(crate) struct ShrinkArgs {
     limits: Limits,
 }
 
-fn trimmed(name: &str) -> Result<String, std::convert::Infallible> {
+fn trimmed(name: &str) -> Result<String, !> {
     Ok(name.trim().to_owned())
 }
 

@@ -1,22 +1,21 @@
 //! Normalizes typed names to the admin API's spelling. The node validates them, because it may know newer ones.
 
 use predis_policy::PolicyKind;
-use std::convert::Infallible;
 
 /// Normalizes an API value: `Read-Write` becomes `read_write`.
-pub(crate) fn word(text: &str) -> Result<String, Infallible> {
+pub(crate) fn word(text: &str) -> Result<String, !> {
     Ok(text.to_ascii_lowercase().replace('-', "_"))
 }
 
 /// Normalizes the name of a cluster setting: `require_auth` becomes `require-auth`.
-pub(crate) fn setting(text: &str) -> Result<String, Infallible> {
+pub(crate) fn setting(text: &str) -> Result<String, !> {
     let name = text.to_ascii_lowercase().replace('_', "-");
     let renamed = predis_settings::find_directive(&name).filter(|setting| setting.redis_name.is_some());
     Ok(renamed.map_or(name, |setting| setting.name.to_owned()))
 }
 
 /// Normalizes a policy name: `allkeys-lru` becomes `lru`. An unknown name is passed through.
-pub(crate) fn policy(text: &str) -> Result<String, Infallible> {
+pub(crate) fn policy(text: &str) -> Result<String, !> {
     let known = text.parse::<PolicyKind>();
     Ok(known.map_or_else(|_| text.to_owned(), |kind| kind.name().to_owned()))
 }

@@ -30,7 +30,7 @@ impl Clock for DistinctTicks {
     fn mono_us(&self) -> u64 {
         let now = self.clock.mono_us();
         let later = |last: u64| now.max(last + 1);
-        match self.last_us.fetch_update(Relaxed, Relaxed, |last| Some(later(last))) {
+        match self.last_us.try_update(Relaxed, Relaxed, |last| Some(later(last))) {
             Ok(last) | Err(last) => later(last),
         }
     }

@@ -12,7 +12,6 @@ use predis_cli_common::{
 use predis_node::config::{LogLevel, Settings as ServerSettings};
 use predis_redis_conf::RedisConf;
 use std::{
-    convert::Infallible,
     env,
     ffi::OsString,
     fs,
@@ -200,7 +199,7 @@ pub(super) struct LogFilter {
 
 impl LogFilter {
     /// Applies every `CONFIG SET loglevel`.
-    pub(super) async fn follow(&self, settings: &mut watch::Receiver<ServerSettings>) -> Infallible {
+    pub(super) async fn follow(&self, settings: &mut watch::Receiver<ServerSettings>) -> ! {
         let mut current = self.initial;
         loop {
             let level = settings.borrow_and_update().log_level;
@@ -209,7 +208,7 @@ impl LogFilter {
                 self.refilter.set(logging::filter(filter_of(level)).expect("the filters are valid"));
             }
             if settings.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
         }
     }

@@ -4,7 +4,6 @@ use crate::process::{LIMIT, Running};
 use predis_resp::{BlockingClient, ClientError, Reply};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use serde_json::Value;
@@ -192,7 +191,7 @@ fn ask(addr: &str, certs: &Path, name: Option<&str>) -> Result<Reply, ClientErro
     let certificate = |name: &str| CertificateDer::from_pem_file(certs.join(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.crt")).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);

@@ -3,7 +3,6 @@
 use crate::process::{LIMIT, Server, predis};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use std::{
@@ -99,7 +98,7 @@ fn a_running_server_takes_what_may_change_and_refuses_the_rest_whole() {
 fn shown(addr: &str, certs: &Path) -> Vec<u8> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certs.join("ca.crt")).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)

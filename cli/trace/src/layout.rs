@@ -7,7 +7,7 @@ use super::error::{BadLine, Fault};
 use super::open::Input;
 
 /// What may stand between fields.
-pub(super) const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 /// What a trace without a header is told.
 const NO_HEADER: &str = "must list the column names and include key, for example time,key,size";
 /// What bytes are told that are none.

@@ -55,7 +55,7 @@ impl Head<'_> {
         let at_us = numbers::decimal(fields.next()?, 6, false)?;
         let database = fields.next()?.strip_prefix(b"[")?;
         let is_number = !database.is_empty() && database.iter().all(u8::is_ascii_digit);
-        Some(Head { at_us, database, client: fields.next()? }).filter(|_| is_number)
+        is_number.then_some(Head { at_us, database, client: fields.next()? })
     }
 }
 

@@ -8,7 +8,6 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use reqwest::{Client, Method, StatusCode, header::CONTENT_TYPE, redirect};
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, pem::PemObject},
 };
 use serde::Deserialize;
@@ -161,7 +160,7 @@ fn client(ca_pem: &str) -> Result<Client, Error> {
     let failed = |problem: String| Error::Failed(format!("cannot set up TLS for the API server: {problem}"));
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem.as_bytes()).flatten());
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| failed(error.to_string()))?
         .with_root_certificates(roots)

@@ -20,7 +20,7 @@ use crate::{
     sizes::Sizes,
     spec::{Kind, Monitoring, Release, Spec, Word},
 };
-use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, syntax::SyntaxConfig, value::Serde};
 use predis_types::TokenDigest;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -182,7 +182,8 @@ impl<'a> Files<'a> {
     /// Renders embedded templates and adds the results.
     fn add_templates(&mut self, templates: Texts) -> Result<(), Error> {
         for (path, template) in templates {
-            let text = environment(AutoEscape::None).render_named_str(path, template, &self.variables)?;
+            let text =
+                environment(AutoEscape::None).render_named_str(path, template, Serde(&self.variables))?;
             self.add(path, &text, Reader::Any);
         }
         Ok(())
@@ -224,9 +225,9 @@ fn sha256(text: &str) -> String {
 pub(crate) fn environment(escape: AutoEscape) -> Environment<'static> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    environment.set_auto_escape_callback(move |_| escape);
-    environment.set_trim_blocks(true);
-    environment.set_lstrip_blocks(true);
+    environment.set_auto_escape_callback(move |_| escape.clone());
+    let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
+    environment.set_syntax(syntax.expect("the default delimiters are valid"));
     environment
 }
 

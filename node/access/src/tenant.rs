@@ -118,7 +118,7 @@ impl TenantState {
     ) -> Result<ConnectionPermit, OverQuota> {
         let limit = class.limit(self.max_connections.load(Relaxed));
         let acquired =
-            self.counter(class).fetch_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
+            self.counter(class).try_update(Relaxed, Relaxed, |count| (count < limit).then_some(count + 1));
         match acquired {
             Ok(_) => Ok(ConnectionPermit(self.clone(), class)),
             Err(_) => Err(OverQuota::Connections(self.name.clone())),

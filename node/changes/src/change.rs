@@ -51,9 +51,9 @@ pub struct Change<'a> {
     /// The time of the change by the primary's clock for this partition, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// The effects, in the order in which they must be applied.
-    pub effects: SmallVec<[Effect<&'a [u8]>; 1]>,
+    pub effects: SmallVec<Effect<&'a [u8]>, 1>,
     /// The keys that have a new miss cost once the effects have been applied.
-    pub miss_costs: SmallVec<[(&'a [u8], MissCost); 1]>,
+    pub miss_costs: SmallVec<(&'a [u8], MissCost), 1>,
     /// In a page, the encoded access profiles of the effects' keys.
     pub profiles: &'a [u8],
 }
@@ -204,9 +204,9 @@ impl EncodedChange<'_> {
     }
 
     /// Encodes the change as protobuf field `tag`, split over buffers so that long values are shared instead of copied.
-    pub fn to_pieces(self, tag: u8) -> SmallVec<[Bytes; 1]> {
+    pub fn to_pieces(self, tag: u8) -> SmallVec<Bytes, 1> {
         let mut rest = Vec::with_capacity(message_len(self.size_bytes()) - owned_bytes(self.owned));
-        let mut values: SmallVec<[(usize, Bytes); 1]> = SmallVec::new();
+        let mut values: SmallVec<(usize, Bytes), 1> = SmallVec::new();
         put_header(tag, self.size_bytes(), &mut rest);
         self.put_with(&mut rest, |rest, value| values.push((rest.len(), value.clone())));
         interleave(rest.into(), values)
@@ -229,7 +229,7 @@ impl EncodedChange<'_> {
 pub(crate) fn interleave(
     mut rest: Bytes,
     values: impl IntoIterator<Item = (usize, Bytes)>,
-) -> SmallVec<[Bytes; 1]> {
+) -> SmallVec<Bytes, 1> {
     let mut pieces = SmallVec::new();
     let mut start = 0;
     for (at, value) in values {

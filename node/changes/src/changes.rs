@@ -179,7 +179,7 @@ impl Changes {
     }
 
     /// Makes space for `size_bytes` of small changes, and calls `put` to append their bytes and end offsets.
-    fn append_small(&mut self, size_bytes: usize, put: impl FnOnce(&mut Vec<u8>, &mut SmallVec<[u16; 8]>)) {
+    fn append_small(&mut self, size_bytes: usize, put: impl FnOnce(&mut Vec<u8>, &mut SmallVec<u16, 8>)) {
         let new_capacity = match &mut self.last {
             Chunk::Small { bytes, .. } if bytes.len() + size_bytes <= CHUNK_BYTES => None,
             Chunk::Small { bytes, .. }

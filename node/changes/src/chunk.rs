@@ -22,9 +22,9 @@ pub const LARGE_BYTES: usize = FILLED_BYTES + 1;
 #[derive(Clone, Debug)]
 pub enum Chunk {
     /// Small changes in one buffer. Their end offsets allow access by index without parsing the earlier ones.
-    Small { bytes: Vec<u8>, ends: SmallVec<[u16; 8]> },
+    Small { bytes: Vec<u8>, ends: SmallVec<u16, 8> },
     /// One large change. Each long string has a buffer of its own, which it shares with the shard. Clones share the buffers.
-    Large(SmallVec<[Bytes; 1]>),
+    Large(SmallVec<Bytes, 1>),
 }
 
 /// One encoded change.
@@ -85,7 +85,7 @@ fn large_payload(buffers: &[Bytes]) -> Pieces<'_> {
 
 /// Stores a large change that has been received as `field`. Each long string is copied into a buffer of its own, which the shard
 /// can keep. Nothing is copied that fills nearly all of `buffer`, which must contain `field`.
-fn split_large(field: &[u8], buffer: Option<&Bytes>) -> SmallVec<[Bytes; 1]> {
+fn split_large(field: &[u8], buffer: Option<&Bytes>) -> SmallVec<Bytes, 1> {
     let keep = |bytes: &[u8]| match buffer {
         Some(buffer) if buffer.len() - bytes.len() <= bytes.len() / 16 => buffer.slice_ref(bytes),
         _ => Bytes::copy_from_slice(bytes),
@@ -97,7 +97,7 @@ fn split_large(field: &[u8], buffer: Option<&Bytes>) -> SmallVec<[Bytes; 1]> {
         _ => None,
     });
     let mut rest = Vec::new();
-    let mut values: SmallVec<[(usize, Bytes); 1]> = SmallVec::new();
+    let mut values: SmallVec<(usize, Bytes), 1> = SmallVec::new();
     let mut unread = field;
     for string in strings {
         let start = string.as_ptr().addr() - unread.as_ptr().addr();

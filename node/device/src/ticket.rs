@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use predis_kernels::Error;
 use predis_types::lock;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::{
     ops::Range,
     sync::{Arc, Condvar, Mutex},
@@ -61,12 +61,12 @@ impl Part {
 /// default ticket is already complete.
 #[derive(Default)]
 pub struct Ticket {
-    pub(crate) parts: SmallVec<[Part; 1]>,
+    pub(crate) parts: SmallVec<Part, 1>,
 }
 
 impl Ticket {
     pub(crate) fn new(outcome: Arc<Outcome>, range: Range<usize>) -> Ticket {
-        Ticket { parts: smallvec![Part { outcome, range }] }
+        Ticket { parts: SmallVec::from([Part { outcome, range }]) }
     }
 
     /// Adds the operations of `other`. Their output follows that of this ticket.

@@ -79,7 +79,7 @@ impl Lease {
     /// has no effect after [`Lease::release_permanently`].
     pub fn set(&self, until_us: u64) {
         let unless_released = |previous_us| (previous_us != RELEASED).then_some(until_us);
-        let updated = self.until_us.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_released);
+        let updated = self.until_us.try_update(Ordering::AcqRel, Ordering::Acquire, unless_released);
         let Ok(previous_us) = updated else { return };
         if planted::active(Bug::LeaseOnWallClock) && until_us != previous_us {
             let remaining_ms = until_us.saturating_sub(self.clock.mono_us()) / 1000;

@@ -55,7 +55,7 @@ use predis_raft::MetaRaft;
 use predis_status::{Status, http::Pages};
 use predis_transport::{MembersOnly, Replication, Transport};
 use predis_types::{Clock, NodeId, limits::MAX_MESSAGE_BYTES};
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic_health::{ServingStatus, server::HealthReporter};
@@ -178,7 +178,7 @@ async fn register_services(reporter: &HealthReporter) {
 }
 
 /// Keeps the node's overall gRPC health status consistent with `/readyz`.
-async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> Infallible {
+async fn report_readiness(status: &Status, clock: &dyn Clock, reporter: &HealthReporter) -> ! {
     let mut reported = None;
     loop {
         let health = match status.ready() {

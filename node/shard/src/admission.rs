@@ -177,7 +177,7 @@ fn stated_cost(request: &Request<'_>) -> u64 {
             )
         }
         CommandId::Mset | CommandId::Msetnx => {
-            let pairs = args.get(1..).unwrap_or_default().chunks_exact(2);
+            let pairs = args.get(1..).unwrap_or_default().as_chunks::<2>().0.iter();
             pairs.map(|pair| cost(pair.first(), pair[1].len())).sum()
         }
         CommandId::Msetex => {

@@ -8,7 +8,7 @@ use crate::keyspace::Keyspace;
 /// Each tenant's keys, by tenant. Most clusters have one tenant, which is then at hand; each is allocated by itself, since a
 /// list that grew with every tenant would leave the allocator with memory of every size.
 #[derive(Default)]
-pub(crate) struct Keyspaces(SmallVec<[(TenantId, Box<Keyspace>); 1]>);
+pub(crate) struct Keyspaces(SmallVec<(TenantId, Box<Keyspace>), 1>);
 
 /// Where a tenant's is, or belongs.
 #[inline(never)]

@@ -37,7 +37,7 @@ pub trait SharedDirectory: Send + Sync {
 pub struct PrefetchDirectory {
     /// For each partition, its views in the order of their tenants. While a full sync replaces a shard, a tenant has two. Readers
     /// use the one that was built last.
-    by_partition: Vec<SmallVec<[View; 1]>>,
+    by_partition: Vec<SmallVec<View, 1>>,
     last_id: u64,
 }
 

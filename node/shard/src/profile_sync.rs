@@ -35,7 +35,8 @@ impl Shard {
 
     /// Applies the records of [`Shard::export_profiles`]. Skips keys that do not exist.
     pub fn import_profiles(&mut self, cx: &Context<'_>, records: &[u8]) {
-        let records = records.chunks_exact(Shard::PROFILE_RECORD_BYTES).filter_map(<[u8]>::split_first_chunk);
+        let (records, _) = records.as_chunks::<{ Shard::PROFILE_RECORD_BYTES }>();
+        let records = records.iter().filter_map(|record| record.split_first_chunk());
         self.with_store_at(cx, self.time_ms(), (&mut NoJournal, true), |store| {
             for (hash, profile) in records {
                 let hash = u64::from_le_bytes(*hash);

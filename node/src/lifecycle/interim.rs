@@ -9,7 +9,7 @@ use predis_engine::Engine;
 use predis_io::SharedListener;
 use predis_server::ListenerKind;
 use predis_types::{Incarnation, Replica, lock};
-use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// An interim server ends within this time, unless the cluster is unavailable.
@@ -18,12 +18,12 @@ const USUAL_LIFETIME: Duration = Duration::from_secs(5);
 impl Lifecycle {
     /// Serves clients until the future is dropped. The node has no lease and so is no primary, but its topology leads clients
     /// to the other nodes.
-    pub(super) async fn serve_interim(&self, incarnation: Incarnation) -> Infallible {
+    pub(super) async fn serve_interim(&self, incarnation: Incarnation) -> ! {
         let proxies: Vec<SharedListener> = self.proxy.iter().chain(&self.io.unixsocket).cloned().collect();
         let previous = self.status.latest.load_full().filter(|_| self.meta.published().state.spans_regions());
         let readable = previous.as_ref().map(|previous| &*previous.engine);
         if self.config.standalone.is_none() || readable.is_some() {
-            return self.serve_without_lease(incarnation, &proxies, readable).await;
+            self.serve_without_lease(incarnation, &proxies, readable).await;
         }
         tokio::join!(self.serve_without_lease(incarnation, &[], None), delay_then_reject(proxies)).0
     }
@@ -35,7 +35,7 @@ impl Lifecycle {
         incarnation: Incarnation,
         proxies: &[SharedListener],
         readable: Option<&Engine>,
-    ) -> Infallible {
+    ) -> ! {
         let listeners = || [std::slice::from_ref(&self.resp), proxies].concat();
         let rejecting = predis_server::reject_all_commands(listeners());
         let mut published = self.meta.watch();
@@ -46,7 +46,7 @@ impl Lifecycle {
             metadata.state.cluster().is_some() && !is_unprotected && !lacks_users
         });
         let usable = tokio::select! {
-            never = rejecting => match never {},
+            never = rejecting => never,
             usable = usable => usable.map(|metadata| metadata.clone()),
         };
         let identity = Replica { node: self.identity.node, incarnation };
@@ -57,7 +57,7 @@ impl Lifecycle {
             self.new_state(identity, &metadata, saves, None)
         });
         let Ok(node) = node else {
-            return predis_server::reject_all_commands(listeners()).await;
+            predis_server::reject_all_commands(listeners()).await;
         };
         if let Some(previous) = readable {
             node.engine.replicas.serve_retained(&previous.replicas);
@@ -83,7 +83,7 @@ impl Lifecycle {
             let metadata = Arc::new(published.borrow_and_update().clone());
             agent::apply(&node, &metadata);
             if published.changed().await.is_err() {
-                return pending().await;
+                pending::<!>().await;
             }
         }
     }

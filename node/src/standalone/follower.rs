@@ -27,7 +27,7 @@ use predis_server::{
 };
 use predis_shard::RdbContents;
 use predis_types::{Epoch, PartitionId, TenantId, lock};
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 /// The pause before reconnecting, as in Redis.
@@ -241,7 +241,7 @@ impl Follower<'_> {
         }
     }
 
-    async fn connect_and_follow(&mut self) -> Result<Infallible, Failure> {
+    async fn connect_and_follow(&mut self) -> Result<!, Failure> {
         let (link, resync) = self.unless_cancelled(self.connect()).await??;
         let mut feed = match resync {
             Resync::Partial(position) => {

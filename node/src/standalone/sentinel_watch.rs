@@ -15,7 +15,7 @@ use predis_server::standalone::{
     redis_primary::{self, LinkPhase},
 };
 use predis_types::lock;
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -36,7 +36,7 @@ pub(super) async fn watch(
     standalone: &Standalone,
     followed: &RedisPrimary,
     mut hellos: mpsc::Receiver<Bytes>,
-) -> Infallible {
+) -> ! {
     let mut watch = Watch { node, standalone, followed, silent_polls: 0 };
     let mut links = Links::new();
     loop {

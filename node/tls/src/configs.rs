@@ -16,7 +16,7 @@ use predis_types::Clock;
 use rustls::{
     ClientConfig, ServerConfig,
     client::{Resumption, WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use std::{path::Path, sync::Arc};
@@ -65,7 +65,7 @@ impl Configs {
     /// Reads and validates the certificate and key files, and builds the configurations.
     pub(super) fn read(config: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Configs, TlsError> {
         let pem = files::read(config)?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(predis_net::crypto_provider());
         let time = Arc::new(NodeTime(clock));
         let verifiers = Verifiers::new(config, &pem, &provider)?;
         verifiers

@@ -19,7 +19,7 @@ use predis_types::Clock;
 use rustls::{
     InconsistentKeys, ServerConfig,
     client::verify_server_cert_signed_by_trust_anchor,
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, UnixTime},
     server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -85,7 +85,7 @@ struct UserConfig {
 impl UserFiles {
     fn read(&self, on_exposed_key: OnExposedKey) -> Result<UserConfig, TlsError> {
         let settings = &self.settings;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(predis_net::crypto_provider());
         let certified_key = certified_key(settings, &provider, on_exposed_key)?;
         let clients = client_verifier(settings, &provider)?;
         let chain = certified_key.cert.clone();

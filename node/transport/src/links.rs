@@ -4,7 +4,6 @@ use crate::{Caller, MembersOnly, Replication};
 use predis_io::BoxedStream;
 use predis_link::{AcceptedLink, Kind};
 use predis_proto::replica::replica_server::SERVICE_NAME;
-use std::convert::Infallible;
 use tokio::runtime::Handle;
 use tonic::{Code, Extensions, Request, Status};
 
@@ -43,7 +42,7 @@ impl Links {
         link.reject(&status).await;
     }
 
-    async fn reply_to_all(&self, link: &mut AcceptedLink, caller: Request<()>) -> Result<Infallible, Status> {
+    async fn reply_to_all(&self, link: &mut AcceptedLink, caller: Request<()>) -> Result<!, Status> {
         let caller = self.members.check(SERVICE_NAME, caller)?;
         link.reply(&()).await?;
         loop {

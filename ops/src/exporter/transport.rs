@@ -7,7 +7,7 @@ use crate::series::UnixSeconds;
 use futures_util::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use reqwest::{Client, ClientBuilder, Method, Url, header::HeaderMap, redirect};
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{
     net::IpAddr,
@@ -125,7 +125,7 @@ impl Transport for Http {
 }
 
 fn client_builder(roots: RootCertStore) -> ClientBuilder {
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring has ciphers for the default versions of TLS")
         .with_root_certificates(roots)

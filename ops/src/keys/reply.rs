@@ -120,8 +120,8 @@ impl Reply {
 
     /// Returns the value that follows `name` in an array of names and values, or nil.
     pub(super) fn field(&self, name: &str) -> Result<&Reply, Error> {
-        let is_named = |pair: &&[Reply]| pair[0].blob().is_ok_and(|blob| blob.bytes == name);
-        Ok(self.items()?.chunks_exact(2).find(is_named).map_or(&Reply::Nil, |pair| &pair[1]))
+        let is_named = |pair: &&[Reply; 2]| pair[0].blob().is_ok_and(|blob| blob.bytes == name);
+        Ok(self.items()?.as_chunks::<2>().0.iter().find(is_named).map_or(&Reply::Nil, |pair| &pair[1]))
     }
 }
 

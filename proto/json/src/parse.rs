@@ -47,7 +47,7 @@ struct Parser<'a> {
     out: Vec<u8>,
     copied: usize,
     /// The hashes of the names in all objects that are open.
-    name_hashes: SmallVec<[u64; 64]>,
+    name_hashes: SmallVec<u64, 64>,
 }
 
 impl Parser<'_> {

@@ -5,7 +5,6 @@
 use crate::{Error, Feed, Interpreter, Link, Position, Resync};
 use predis_types::{Rng, SplitMix64};
 use std::{
-    convert::Infallible,
     io::Cursor,
     time::{Duration, Instant},
 };
@@ -24,7 +23,7 @@ const PIECES: [&str; 14] =
     ["", "\0", "\r\n", "\n", "*", "$", "%", ">", "*0\r\n", "*1\r\n", "-1", "2147483647", "17179869184", " "];
 
 /// Follows a server that sends `input` and then closes the connection. `steps` receives what the commands ask for.
-async fn follow(input: Vec<u8>, steps: &mut Vec<crate::Step>) -> Result<Infallible, Error> {
+async fn follow(input: Vec<u8>, steps: &mut Vec<crate::Step>) -> Result<!, Error> {
     let mut link =
         Link::new(Box::new(tokio::io::join(Cursor::new(input), tokio::io::sink())), Duration::from_secs(60));
     let position = match link.psync(Some(&Position { id: "id".to_owned(), offset: 5 }), 0).await? {

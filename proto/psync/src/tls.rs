@@ -11,7 +11,6 @@ use rustls::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::WebPkiClientVerifier,
 };
@@ -60,7 +59,7 @@ impl Tls {
         roots.add_parsable_certificates(
             configured.clone().unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
         );
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(predis_net::crypto_provider());
         let roots = Arc::new(roots);
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let chains = WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build();

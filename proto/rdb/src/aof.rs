@@ -34,7 +34,8 @@ pub fn parse_manifest(text: &[u8]) -> Result<Vec<String>, Error> {
         let words =
             split_inline(&Bytes::copy_from_slice(line)).map_err(|_| invalid("must have balanced quotes"))?;
         let value_of = |name: &str| {
-            let pair = words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes()));
+            let pair =
+                words.as_chunks::<2>().0.iter().find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes()));
             pair.map(|pair| &pair[1][..]).ok_or_else(|| invalid("must have a file, a seq and a type"))
         };
         let name = str::from_utf8(value_of("file")?)

@@ -78,7 +78,7 @@ impl TokenDigest {
             _ => None,
         };
         let mut digest = [0; 32];
-        let pairs = text.as_bytes().chunks_exact(2);
+        let pairs = text.as_bytes().as_chunks::<2>().0.iter();
         if text.len() != 64 || pairs.len() != digest.len() {
             return None;
         }

@@ -113,7 +113,7 @@ fn describe_users(users: &BTreeMap<String, Option<User>>) -> String {
     let describe = |(name, user): (&String, &Option<User>)| match user {
         None => format!("user {name} removed"),
         Some(user) => {
-            let role = Some(user.role).filter(|_| user.has_role_commands());
+            let role = user.has_role_commands().then_some(user.role);
             describe_user_update(name, role, Some(user.enabled))
         }
     };

@@ -9,9 +9,10 @@
 use super::MetaRaft;
 use crate::{
     transport::{CallError, decode, encode},
-    types::LogId,
+    types::{LogId, Metrics},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use openraft::{Instant as _, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_proto::raft::{PreVoteRequest, raft_client::RaftClient};
 use predis_types::{
@@ -43,9 +44,14 @@ impl MetaRaft {
                     !metrics.state.is_leader() && voters.len() > 1 && voters.contains(&self.node.0);
                 let spread_us = (self.timing.election_max - self.timing.election_min).as_micros() as u64;
                 let timeout = self.timing.election_min + Duration::from_micros(rng.below(spread_us + 1));
+                // The metrics also change with each heartbeat, which must not restart the wait.
+                let changed = server.wait_until(|now| {
+                    (now.vote, now.state, &now.membership_config)
+                        != (metrics.vote, metrics.state, &metrics.membership_config)
+                });
                 tokio::select! {
                     biased;
-                    changed = server.changed() => if changed.is_err() {
+                    changed = changed => if changed.is_err() {
                         return;
                     },
                     () = self.wait_until_electable(timeout * (1 << campaigns)), if may_campaign => {
@@ -127,7 +133,15 @@ impl MetaRaft {
 
     /// Returns true if this member leads, and a majority has acknowledged that within the last election timeout.
     pub fn has_majority(&self) -> bool {
-        let since_ack_ms = self.raft.metrics().borrow().millis_since_quorum_ack;
-        since_ack_ms.is_some_and(|ms| Duration::from_millis(ms) < self.timing.election_max)
+        since_quorum_ack(&self.raft.metrics().borrow_watched())
+            .is_some_and(|since| since < self.timing.election_max)
     }
+}
+
+/// Returns how long ago a majority last acknowledged this member as its leader, if it leads.
+pub(super) fn since_quorum_ack(metrics: &Metrics) -> Option<Duration> {
+    let acknowledged_at = metrics.last_quorum_acked?;
+    // A sole voter is its own majority, and its metrics are not refreshed while it is idle.
+    let is_sole_voter = metrics.membership_config.voter_ids().eq([metrics.id]);
+    Some(if is_sole_voter { Duration::ZERO } else { acknowledged_at.elapsed() })
 }

@@ -4,11 +4,11 @@ use super::MetaRaft;
 use crate::{
     error::ProposeError,
     state_machine::Published,
-    types::{Proposal, Response},
+    types::{Proposal, Response, TypeConfig},
 };
 use openraft::{
-    BasicNode,
-    error::{CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError},
+    LinearizerOption, ReadPolicy,
+    errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError},
 };
 use predis_io::disk::MAX_VALUE_BYTES;
 use predis_meta::{MetaCommand, VersionTooOld, decode_command};
@@ -129,22 +129,24 @@ impl MetaRaft {
             );
             return Err(ProposeError::Invalid(text));
         }
-        if self.is_yielding.load(SeqCst) {
-            return Ok(LeaderResult::NotLeader(None));
-        }
-        let was_leader = self.leadership().is_me;
-        match self.raft.client_write(proposal).await {
-            Ok(written) => Ok(LeaderResult::Done((written.log_id.index, written.data))),
-            // A deposed leader may already have appended and replicated the entry, so it may still be committed.
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) if was_leader => {
-                let next = forward.leader_id;
-                Err(ProposeError::Unknown(format!(
-                    "leadership passed to {next:?} while the command was in flight"
-                )))
+        while !self.is_yielding.load(SeqCst) {
+            match self.raft.client_write(proposal.clone()).await {
+                Ok(written) => return Ok(LeaderResult::Done((written.log_id.index, written.data))),
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
+                    if forward.reason != ForwardReason::LeaseExpired {
+                        return Ok(not_leader(&forward));
+                    }
+                }
+                // A deposed leader may already have replicated the entry, so it may still be committed.
+                Err(error) => return Err(ProposeError::Unknown(error.to_string())),
             }
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Ok(not_leader(&forward)),
-            Err(error) => Err(ProposeError::Unknown(error.to_string())),
+            // openraft appends nothing unless a majority has replied recently, and one slow sync is enough to prevent that. A round
+            // of heartbeats renews the lease. If it fails, the next attempt finds out why, until the caller's timeout.
+            if self.raft.get_read_log_id(self.heartbeat_round()).await.is_err() {
+                tokio::time::sleep(self.timing.heartbeat).await;
+            }
         }
+        Ok(LeaderResult::NotLeader(None))
     }
 
     /// Re-encodes a proposal in the metadata version that every member can read.
@@ -162,17 +164,24 @@ impl MetaRaft {
         Ok(LeaderResult::Done(Proposal { command, ..proposal }))
     }
 
+    /// Returns the options for a read that a new round of heartbeats confirms. The round waits behind the one that is in flight,
+    /// and its replies wait while this member syncs its disk.
+    fn heartbeat_round(&self) -> LinearizerOption {
+        let timeout = 2 * self.append_timeouts.longest(self.timing.reply_timeout) + self.disk_allowance();
+        LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout)
+    }
+
     /// Returns the index that a linearizable read must see, if a majority confirms that this member is the leader.
     pub(crate) async fn read_index_locally(&self) -> Result<LeaderResult<u64>, ProposeError> {
         if self.is_yielding.load(SeqCst) {
             return Ok(LeaderResult::NotLeader(None));
         }
-        match self.raft.get_read_log_id().await {
-            Ok((read, _)) => Ok(LeaderResult::Done(read.map_or(0, |id| id.index))),
-            Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(forward))) => {
+        match self.raft.get_read_log_id(self.heartbeat_round()).await {
+            Ok((read, _)) => Ok(LeaderResult::Done(read.log_id().index)),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Ok(not_leader(&forward))
             }
-            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 Err(ProposeError::Unavailable("a majority of the voters does not respond".into()))
             }
             Err(error) => Err(ProposeError::Unavailable(error.to_string())),
@@ -186,7 +195,7 @@ pub(super) fn encode(command: &MetaCommand, published: &Published) -> Result<Str
     Ok(String::from_utf8(bytes).expect("commands are encoded as JSON"))
 }
 
-fn not_leader<T>(forward: &ForwardToLeader<u64, BasicNode>) -> LeaderResult<T> {
+fn not_leader<T>(forward: &ForwardToLeader<TypeConfig>) -> LeaderResult<T> {
     LeaderResult::NotLeader(forward.leader_id)
 }
 

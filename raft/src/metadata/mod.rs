@@ -23,11 +23,11 @@ use crate::{
     log_store::LogStore,
     options::{Options, Timing},
     state_machine::{Published, StateMachine},
-    transport::{Channels, MAX_MESSAGE_BYTES, Network, Service},
-    types::{Proposal, Raft, Response},
+    transport::{AppendTimeouts, Channels, MAX_MESSAGE_BYTES, Network, Service},
+    types::{Metrics, Proposal, Raft, Response},
 };
 use fencing::LeaderContact;
-use openraft::{BasicNode, ChangeMembers, ServerState};
+use openraft::{BasicNode, ChangeMembers, ServerState, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_meta::{Action, MetaCommand, Outcome, Rejected};
 use predis_proto::raft::raft_server::RaftServer;
@@ -71,6 +71,7 @@ pub struct MetaRaft {
     timing: Timing,
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,
+    append_timeouts: Arc<AppendTimeouts>,
     seeds: Arc<BTreeMap<u64, String>>,
     discovery_addrs: Arc<[String]>,
     /// The gRPC address that this member advertises.
@@ -104,18 +105,21 @@ impl MetaRaft {
             let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
             let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
             let address_hints = Arc::<AddressHints>::default();
+            let append_timeouts = Arc::<AppendTimeouts>::default();
             let network = Network {
                 me: options.node,
                 cluster: options.cluster,
                 channels: channels.clone(),
                 timing: options.timing,
-                append_timeouts: Arc::default(),
+                append_timeouts: append_timeouts.clone(),
                 published: published.clone(),
                 address_hints: address_hints.clone(),
                 probe: options.probe.clone(),
             };
             let config = Arc::new(options.config()?);
-            let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone()).await?;
+            let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone())
+                .await
+                .map_err(|error| StartError::Raft(error.to_string()))?;
             if was_leader {
                 succession::campaign_after_restart(&raft).await?;
             }
@@ -126,6 +130,7 @@ impl MetaRaft {
                 timing: options.timing,
                 published,
                 channels,
+                append_timeouts,
                 seeds: Arc::new(options.seeds),
                 discovery_addrs: options.discovery_addrs.into(),
                 addr: options.addr.into(),
@@ -201,7 +206,7 @@ impl MetaRaft {
 
     /// Returns the current leader and term, as this member sees them.
     pub fn leadership(&self) -> Leadership {
-        leadership(&self.raft.metrics().borrow())
+        leadership(&self.raft.metrics().borrow_watched())
     }
 
     /// Waits until the leadership differs from `seen`, and returns it. Keeps waiting forever if Raft stops.
@@ -230,14 +235,14 @@ impl MetaRaft {
     /// Returns the highest log index known to be replicated to `node`. Only the leader knows it.
     pub fn match_index(&self, node: NodeId) -> Option<u64> {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.replication.as_ref()?.get(&node.0)?.map(|id| id.index)
     }
 
     /// Returns the voters, and all members including the learners.
     pub fn members(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters = membership.voter_ids().map(NodeId).collect();
         (voters, membership.nodes().map(|(id, _)| NodeId(*id)).collect())
@@ -246,7 +251,7 @@ impl MetaRaft {
     /// Returns true if `nodes` are a majority of the voters. During joint consensus, that takes both the old and the new voters.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let mut configs = metrics.membership_config.membership().get_joint_config().iter();
         configs.all(|voters| 2 * nodes.iter().filter(|node| voters.contains(&node.0)).count() > voters.len())
     }
@@ -254,7 +259,7 @@ impl MetaRaft {
     /// Returns true during joint consensus, which needs majorities of both the old and the new voters. Another call of
     /// [`MetaRaft::set_voters`] completes an interrupted change.
     pub fn is_joint(&self) -> bool {
-        self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
+        self.raft.metrics().borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
 
     /// Commits a command through the leader, and waits until this member has applied it. Does not wait if the command is rejected
@@ -474,7 +479,7 @@ impl MetaRaft {
     }
 }
 
-fn leadership(metrics: &openraft::RaftMetrics<u64, BasicNode>) -> Leadership {
+fn leadership(metrics: &Metrics) -> Leadership {
     Leadership {
         leader: metrics.current_leader.map(NodeId),
         term: metrics.current_term,

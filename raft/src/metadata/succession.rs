@@ -1,8 +1,8 @@
 //! Leadership transfer: a leader makes way for another when it is unreachable, is stopping, or has restarted.
 
 use super::MetaRaft;
-use crate::types::Raft;
-use openraft::error::Fatal;
+use crate::types::{Fatal, Raft, TypeConfig};
+use openraft::{raft::VoteRequest, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_proto::raft::{StandRequest, raft_client::RaftClient};
 use predis_types::NodeId;
@@ -26,7 +26,7 @@ impl MetaRaft {
     /// leader's crash. Proposals are rejected meanwhile. `to` names the voter, if it must be a particular one.
     pub fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> Pending<'_, bool> {
         Box::pin(async move {
-            // Followers deny votes for this long after they last heard from a leader (leader stickiness). The leader itself does not,
+            // Followers deny votes for this long after they last heard from a leader (leader stickiness). A yielding leader does not,
             // so among three voters, it and its successor form a majority without waiting.
             let stickiness = (self.members().0.len() > 3).then_some(self.timing.election_max);
             let transfer = async {
@@ -83,10 +83,18 @@ impl MetaRaft {
         call.await.is_ok()
     }
 
+    /// Exempts a vote request from this leader's own stickiness while it is yielding. The candidate cannot claim that itself,
+    /// because members of earlier releases do not know the field.
+    pub(crate) fn authorize_transfer(&self, request: &mut VoteRequest<TypeConfig>) {
+        if self.is_yielding.load(SeqCst) {
+            request.leadership_transfer_from = Some(self.raft.metrics().borrow_watched().vote);
+        }
+    }
+
     /// Starts an election if this member is still in `term`.
     pub(crate) async fn campaign(&self, term: u64) {
         if self.leadership().term == term
-            && let Err(error) = self.raft.trigger().elect().await
+            && let Err(error) = self.raft.trigger().elect(false).await
         {
             tracing::debug!(%error, "this member cannot start an election");
         }
@@ -94,9 +102,9 @@ impl MetaRaft {
 }
 
 /// Starts the election of a sole voter that was the leader before it restarted, without waiting for openraft's next tick.
-pub(super) async fn campaign_after_restart(raft: &Raft) -> Result<(), Fatal<u64>> {
+pub(super) async fn campaign_after_restart(raft: &Raft) -> Result<(), Fatal> {
     if raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count() == 1).await? {
-        raft.trigger().elect().await?;
+        raft.trigger().elect(false).await?;
     }
     Ok(())
 }

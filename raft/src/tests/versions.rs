@@ -10,9 +10,9 @@ use crate::{
     metadata::{CommittedCommand, LeaderResult},
     snapshot::Applied,
     state_machine::StateMachine,
-    types::{Entry, LogId, Proposal},
+    types::{Entry, Proposal, log_id},
 };
-use openraft::{CommittedLeaderId, EntryPayload, storage::RaftStateMachine};
+use openraft::{EntryPayload, storage::RaftStateMachine};
 use predis_io::{Disk, MemoryDisk, disk::Space};
 use predis_meta::{Action, Addresses, MetaCommand, NewMember, OLDEST_WRITTEN, VERSION};
 use predis_types::{Incarnation, NodeId, probe::NoProbe};
@@ -157,10 +157,7 @@ async fn the_leader_reencodes_a_command_so_that_all_can_read_it() {
 
 fn entry_of_version_10() -> Entry {
     let command = r#"{"version":10,"body":{}}"#.to_owned();
-    Entry {
-        log_id: LogId::new(CommittedLeaderId::new(1, 1), 1),
-        payload: EntryPayload::Normal(Proposal { command, term: None }),
-    }
+    Entry { log_id: log_id(1, 1, 1), payload: EntryPayload::Normal(Proposal { command, term: None }) }
 }
 
 #[tokio::test]
@@ -169,7 +166,11 @@ async fn a_version_that_is_too_new_fails_with_an_error_naming_both_versions() {
     let mut machine = StateMachine::open(NodeId(1), disk.clone(), Arc::new(NoProbe)).unwrap();
     let message =
         "the data has metadata version 10, but this release reads versions up to 9: upgrade this node";
-    let error = machine.apply([entry_of_version_10()]).await.unwrap_err().to_string();
+    let error = machine
+        .apply(futures_util::stream::iter([Ok((entry_of_version_10(), None))]))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains(&format!("entry 1: {message}")), "{error}");
 
     let group = Group::start(1).await;

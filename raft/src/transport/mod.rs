@@ -9,6 +9,7 @@
 //! connection.
 
 mod accepted;
+mod append_reply;
 mod append_timeouts;
 mod channels;
 mod interceptor;
@@ -21,7 +22,7 @@ pub use accepted::Accepted;
 pub(crate) use append_timeouts::{AppendTimeouts, MAX_APPEND_TIMEOUT};
 pub use channels::{CallError, Channels};
 pub use interceptor::PeerChannel;
-pub(crate) use network::{Network, SnapshotMessage, VOTE_SYNC_TIMEOUT};
+pub(crate) use network::{Network, SnapshotMessage};
 pub use round_trips::RoundTrips;
 pub(crate) use service::Service;
 pub use traffic::{Hangup, MeteredConnector, Traffic};
@@ -59,10 +60,11 @@ fn is_contiguous(request: &AppendEntriesRequest<crate::types::TypeConfig>) -> bo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::{CommittedLeaderId, EntryPayload, Vote};
+    use crate::types::{Vote, log_id};
+    use openraft::EntryPayload;
 
     fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(1, 1), index)
+        log_id(1, 1, index)
     }
 
     fn request(previous: Option<u64>, indexes: &[u64]) -> AppendEntriesRequest<crate::types::TypeConfig> {

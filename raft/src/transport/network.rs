@@ -1,17 +1,20 @@
 //! openraft's outgoing messages as gRPC calls.
 
-use super::{AppendTimeouts, CallError, Channels, MAX_APPEND_TIMEOUT, decode, encode, is_contiguous};
+use super::{
+    AppendTimeouts, CallError, Channels, MAX_APPEND_TIMEOUT, append_reply::AppendReply, decode, encode,
+    is_contiguous,
+};
 use crate::{
     metadata::AddressHints,
     options::Timing,
     state_machine::Published,
-    types::{Snapshot, SnapshotMeta, TypeConfig, Vote},
+    types::{Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote},
 };
 use openraft::{
     BasicNode,
-    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{Backoff, RPCOption, RPCTypes, RaftNetwork, RaftNetworkFactory},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use predis_proto::raft::{Envelope, raft_client::RaftClient};
 use predis_types::{
@@ -20,13 +23,13 @@ use predis_types::{
     probe::{Event, Probe},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
 /// How long a voter may take to sync its vote. Waiting delays nothing, because the next campaign does not wait for the reply.
-pub(crate) const VOTE_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+const VOTE_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-type RpcError = RPCError<u64, BasicNode, RaftError<u64>>;
+type RpcError = RPCError<TypeConfig>;
 
 /// An InstallSnapshot request, which carries the whole snapshot.
 #[derive(Serialize, Deserialize)]
@@ -120,6 +123,20 @@ impl Link {
         announced.unwrap_or_else(|| committed.unwrap_or(&self.addr).clone())
     }
 
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        timeout: Duration,
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let reply: AppendReply = self.call(Method::Append, request, timeout).await?;
+        let invalid = || {
+            RPCError::Unreachable(Unreachable::from_string(
+                "the reply reports a conflict before the log's start",
+            ))
+        };
+        reply.into_result(request).ok_or_else(invalid)
+    }
+
     /// Sends a message to the target, and waits up to `timeout` for the reply. An append waits longer if recent replies were
     /// slow.
     async fn call<Q: Serialize, A: DeserializeOwned>(
@@ -170,12 +187,14 @@ impl Link {
     }
 }
 
-impl RaftNetwork<TypeConfig> for Link {
+impl RaftNetworkV2<TypeConfig> for Link {
+    type SnapshotData = SnapshotData;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         if !is_contiguous(&request) {
             let text = "entries do not follow the previous log id: not sent";
             return Err(unreachable(&std::io::Error::new(std::io::ErrorKind::InvalidData, text)));
@@ -185,19 +204,19 @@ impl RaftNetwork<TypeConfig> for Link {
             && let Some(shorter) = without_earlier_terms(&request)
         {
             assert!(is_contiguous(&shorter), "shortening a request must not create a gap");
-            match self.call(Method::Append, &shorter, timeout).await? {
-                AppendEntriesResponse::Conflict => self.is_behind = true,
+            match self.append(&shorter, timeout).await? {
+                Err(AppendError::Conflict { .. }) => self.is_behind = true,
                 response => return Ok(response),
             }
         }
-        self.call(Method::Append, &request, timeout).await
+        self.append(&request, timeout).await
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
+        request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RpcError> {
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let allowance =
             if planted::active(Bug::ElectionsIgnoreDisks) { Duration::ZERO } else { VOTE_SYNC_TIMEOUT };
         self.call(Method::Vote, &request, option.hard_ttl() + allowance).await
@@ -209,8 +228,8 @@ impl RaftNetwork<TypeConfig> for Link {
         snapshot: Snapshot,
         _cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let data = String::from_utf8(snapshot.snapshot.into_inner())
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let data = String::from_utf8(snapshot.snapshot)
             .map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
         let message = SnapshotMessage { vote, meta: snapshot.meta, data };
         self.call(Method::Snapshot, &message, option.hard_ttl()).await.map_err(|error| match error {
@@ -221,7 +240,7 @@ impl RaftNetwork<TypeConfig> for Link {
     }
 
     /// Retries an unreachable member at every heartbeat, so that after a restart it hears from the leader before it campaigns.
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(self.network.timing.heartbeat))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(self.network.timing.heartbeat)))
     }
 }

@@ -1,18 +1,17 @@
 //! Handles incoming gRPC calls: Raft messages, forwarded proposals and reads, recovery orders and address announcements.
 
-use super::{SnapshotMessage, decode, encode, internal, is_contiguous};
+use super::{SnapshotMessage, append_reply::AppendReply, decode, encode, internal, is_contiguous};
 use crate::{
     metadata::{LeaderResult, MetaRaft, Order},
     types::{Proposal, Raft, Snapshot, TypeConfig},
 };
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::{raft::AppendEntriesRequest, rt::WatchReceiver};
 use predis_proto::raft::{
     Committed, Envelope, KnockReply, KnockRequest, NotLeader, PreVoteReply, PreVoteRequest, ProposeReply,
     ProposeRequest, ReadIndexReply, ReadIndexRequest, StandReply, StandRequest, TraceReply, TraceRequest,
     propose_reply, raft_server, read_index_reply,
 };
 use predis_types::NodeId;
-use std::io::Cursor;
 use tonic::{Request, Response, Status};
 
 /// The server side of Raft for one member.
@@ -67,24 +66,24 @@ impl raft_server::Raft for Service {
             return Err(Status::invalid_argument("entries do not follow the previous log id"));
         }
         let leader = NodeId(message.vote.leader_id().node_id);
-        let reply = self.raft.append_entries(message).await.map_err(internal)?;
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        let reply = AppendReply::from(self.raft.append_entries(message).await.map_err(internal)?);
+        if !matches!(reply, AppendReply::HigherVote(_)) {
             self.metadata.record_leader_contact(leader);
         }
         self.encode_reply(&reply)
     }
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let message = self.decode_request(request.get_ref())?;
+        let mut message = self.decode_request(request.get_ref())?;
         let _generation_guard = self.metadata.check_and_pin_generation(&request).await?;
+        self.metadata.authorize_transfer(&mut message);
         self.encode_reply(&self.raft.vote(message).await.map_err(internal)?)
     }
 
     async fn install_snapshot(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let message: SnapshotMessage = self.decode_request(request.get_ref())?;
         let _generation_guard = self.metadata.check_and_pin_generation(&request).await?;
-        let snapshot =
-            Snapshot { meta: message.meta, snapshot: Box::new(Cursor::new(message.data.into_bytes())) };
+        let snapshot = Snapshot { meta: message.meta, snapshot: message.data.into_bytes() };
         self.encode_reply(&self.raft.install_full_snapshot(message.vote, snapshot).await.map_err(internal)?)
     }
 
@@ -138,7 +137,7 @@ impl raft_server::Raft for Service {
         self.check_receiver(request.get_ref().to)?;
         self.metadata.check_generation(&request)?;
         // A member whose Raft has stopped could not cast the vote.
-        self.raft.metrics().borrow().running_state.clone().map_err(internal)?;
+        self.raft.metrics().borrow_watched().running_state.clone().map_err(internal)?;
         Ok(Response::new(PreVoteReply { is_granted: self.metadata.grants_pre_vote(request.get_ref()) }))
     }
 

@@ -10,7 +10,6 @@ use crate::net::{BoxedStream, host_of};
 use predis_types::lock;
 use rustls::{
     CertificateError, ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem, pem::PemObject},
     server::WebPkiClientVerifier,
 };
@@ -173,7 +172,7 @@ impl Tls {
         }
         let roots = Arc::new(roots);
         let mut identity_problem = None;
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has ciphers for the default versions of TLS")
             .with_root_certificates(roots.clone());
@@ -214,9 +213,10 @@ impl fmt::Debug for Tls {
 
 /// Returns why a server that trusts `roots` would reject `chain` now.
 fn verify_identity(chain: &[CertificateDer<'_>], roots: Arc<RootCertStore>) -> Option<rustls::Error> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::new(ring::default_provider()))
-        .build()
-        .ok()?;
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots, Arc::new(predis_net::crypto_provider()))
+            .build()
+            .ok()?;
     let (leaf, intermediates) = chain.split_first()?;
     verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).err()
 }

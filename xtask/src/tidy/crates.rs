@@ -77,7 +77,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-psync",
         folder: "proto/psync",
         is_pure: false,
-        may_use: &["predis-types", "predis-resp", "predis-rdb", "predis-io"],
+        may_use: &["predis-net", "predis-types", "predis-resp", "predis-rdb", "predis-io"],
     },
     Crate {
         package: "predis-raft",
@@ -227,6 +227,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node/server",
         is_pure: false,
         may_use: &[
+            "predis-net",
             "predis-persistence",
             "predis-acl",
             "predis-psync",
@@ -258,7 +259,7 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-tls",
         folder: "node/tls",
         is_pure: false,
-        may_use: &["predis-types", "predis-settings", "predis-access", "predis-io"],
+        may_use: &["predis-net", "predis-types", "predis-settings", "predis-access", "predis-io"],
     },
     Crate {
         package: "predis-cluster",
@@ -360,6 +361,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "node",
         is_pure: false,
         may_use: &[
+            "predis-net",
             "predis-policy",
             "predis-psync",
             "predis-rdb",
@@ -409,13 +411,14 @@ pub(crate) const CRATES: &[Crate] = &[
         package: "predis-deploy",
         folder: "deploy",
         is_pure: false,
-        may_use: &["predis-types", "predis-proto", "predis-client"],
+        may_use: &["predis-net", "predis-types", "predis-proto", "predis-client"],
     },
     Crate {
         package: "predis-ops",
         folder: "ops",
         is_pure: false,
         may_use: &[
+            "predis-net",
             "predis-types",
             "predis-proto",
             "predis-resp",
@@ -425,7 +428,7 @@ pub(crate) const CRATES: &[Crate] = &[
             "predis-learn",
         ],
     },
-    Crate { package: "predis-storage", folder: "cli/storage", is_pure: false, may_use: &[] },
+    Crate { package: "predis-storage", folder: "cli/storage", is_pure: false, may_use: &["predis-net"] },
     Crate {
         package: "predis-backup",
         folder: "cli/backup",
@@ -563,6 +566,7 @@ pub(crate) const CRATES: &[Crate] = &[
         folder: "cli",
         is_pure: false,
         may_use: &[
+            "predis-net",
             "predis-runtime",
             "predis-acl",
             "predis-log",
@@ -662,6 +666,7 @@ pub(crate) const CRATES: &[Crate] = &[
 /// Third-party crates that belong to some crates only.
 const OWNED: &[(&str, &[&str])] = &[
     ("openraft", &["predis-raft"]),
+    ("openraft-rt-tokio", &["predis-raft"]),
     ("redb", &["predis-raft"]),
     ("sled", &["predis-raft", "predis-ops"]),
     ("turmoil", &["predis-chaos"]),

@@ -18,7 +18,7 @@ use predis_cli_common::output;
 use predis_federation::{Average, FederationError, Roster, Round, public_key};
 use predis_model::document::{Draft, short, sign};
 use predis_policy::Model;
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, rngs::StdRng};
 use serde_json::json;
 use std::{
     collections::BTreeSet,
@@ -151,7 +151,7 @@ fn take_part(
     own: Option<&Model>,
     wait: Duration,
 ) -> anyhow::Result<(Average, BTreeSet<String>)> {
-    let rng = &mut Secure(StdRng::from_entropy());
+    let rng = &mut Secure(rand::make_rng());
     if let Some(model) = own {
         exchange.send(Phase::Share, &round.share(model, rng))?;
     }

@@ -9,7 +9,6 @@ use predis_types::ClusterId;
 use prost::Message;
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     future::{Ready, ready},
     net::SocketAddr,
     sync::{Arc, Mutex},
@@ -133,7 +132,7 @@ fn answer(calls: &Calls, addr: SocketAddr, path: &str) -> http::Response<Body> {
     frame.extend(message);
     let trailers =
         http::HeaderMap::from_iter([(http::HeaderName::from_static("grpc-status"), "0".parse().unwrap())]);
-    let body = Full::new(Bytes::from(frame)).with_trailers(ready(Some(Ok::<_, Infallible>(trailers))));
+    let body = Full::new(Bytes::from(frame)).with_trailers(ready(Some(Ok::<_, !>(trailers))));
     let response = http::Response::builder().header("content-type", "application/grpc");
     response.body(Body::new(body)).unwrap()
 }
@@ -150,10 +149,10 @@ macro_rules! services {
 
             impl Service<http::Request<Body>> for $name {
                 type Response = http::Response<Body>;
-                type Error = Infallible;
-                type Future = Ready<Result<http::Response<Body>, Infallible>>;
+                type Error = !;
+                type Future = Ready<Result<http::Response<Body>, !>>;
 
-                fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+                fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
                     Poll::Ready(Ok(()))
                 }
 

@@ -12,7 +12,6 @@ use predis_ops::{
 };
 use predis_types::Secret;
 use std::{
-    convert::Infallible,
     fmt,
     net::{IpAddr, TcpListener},
     sync::Arc,
@@ -99,8 +98,8 @@ impl Console {
     }
 
     /// Keeps the console running.
-    pub(in crate::standalone) async fn supervise(&mut self) -> Infallible {
-        let Some(port) = &self.port else { return std::future::pending().await };
+    pub(in crate::standalone) async fn supervise(&mut self) -> ! {
+        let Some(port) = &self.port else { std::future::pending().await };
         // Its first poll would otherwise fail, and be recorded as an outage.
         while self.host.status.running().is_none() {
             sleep(READY_POLL).await;

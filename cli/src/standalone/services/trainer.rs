@@ -22,7 +22,6 @@ use predis_settings::MODEL_SIGNERS;
 use predis_types::{Clock, Replica, TenantId};
 use rcgen::{KeyPair, PKCS_ED25519};
 use std::{
-    convert::Infallible,
     future::pending,
     sync::{
         Arc,
@@ -56,7 +55,7 @@ enum Duty {
 }
 
 /// Starts and stops the built-in trainer as the settings and the cluster metadata demand, until it is dropped.
-pub(in crate::standalone) async fn supervise_trainer(host: Arc<Host>, standalone: &Standalone) -> Infallible {
+pub(in crate::standalone) async fn supervise_trainer(host: Arc<Host>, standalone: &Standalone) -> ! {
     let mut metadata = host.status.meta().watch();
     let mut settings = standalone.watch_settings();
     let mut thread: Option<ServiceThread> = None;

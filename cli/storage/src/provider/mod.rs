@@ -59,7 +59,7 @@ impl Environment {
 
 pub(crate) fn connect(url: &BucketUrl, environment: &Environment) -> io::Result<Arc<dyn Store>> {
     // The client takes its ciphers from the process's default. This fails only if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = predis_net::crypto_provider().install_default();
     Ok(match url.provider {
         Provider::S3 => Arc::new(s3::builder(url, environment)?.build().map_err(misconfigured)?),
         Provider::Google => Arc::new(google::builder(url, environment)?.build().map_err(misconfigured)?),

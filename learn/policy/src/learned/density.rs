@@ -48,8 +48,8 @@ impl HitDensity {
         }
         let widths = std::array::from_fn(|age| age_begins(age + 1) - age_begins(age));
         let of_none = densities(&hazards(&[0.0; AGES], &[0.0; AGES], &all), &widths);
-        let rows = counts.ended.chunks_exact(AGES).zip(counts.passed.chunks_exact(AGES));
-        for ((ended, passed), row) in rows.zip(self.0.chunks_exact(AGES)) {
+        let rows = counts.ended.as_chunks::<AGES>().0.iter().zip(counts.passed.as_chunks::<AGES>().0.iter());
+        for ((ended, passed), row) in rows.zip(self.0.as_chunks::<AGES>().0.iter()) {
             let is_known = ended.iter().chain(passed).sum::<f32>() >= MIN_INTERVALS;
             let known = is_known.then(|| densities(&hazards(ended, passed, &all), &widths));
             for (cell, density) in row.iter().zip(known.as_ref().unwrap_or(&of_none)) {

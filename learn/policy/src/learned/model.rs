@@ -180,7 +180,12 @@ impl Model {
     /// Returns a model for drills that is wrong for any traffic: it expects only keys that were used once to be used again.
     pub fn wrong() -> Model {
         let mut counts = Counts::default();
-        let rows = counts.ended.chunks_exact_mut(AGES).zip(counts.passed.chunks_exact_mut(AGES));
+        let rows = counts
+            .ended
+            .as_chunks_mut::<AGES>()
+            .0
+            .iter_mut()
+            .zip(counts.passed.as_chunks_mut::<AGES>().0.iter_mut());
         for (class, (ended, passed)) in rows.enumerate() {
             let is_new = class == 0;
             ended.fill(if is_new { 0.5 } else { 0.0 });

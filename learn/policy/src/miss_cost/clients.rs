@@ -69,7 +69,7 @@ impl Rebuild {
 
     /// Returns the rebuild as it was before `write`, if that is within `burst_us` of it.
     fn claim(&mut self, write: &Write<'_>, burst_us: u64) -> Option<Rebuild> {
-        let claimed = Some(*self).filter(|_| write.now_us <= self.ended_us + burst_us)?;
+        let claimed = (write.now_us <= self.ended_us + burst_us).then_some(*self)?;
         self.awaits_result &= !self.leads_to(write.size_bytes);
         Some(claimed)
     }

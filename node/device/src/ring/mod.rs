@@ -118,7 +118,7 @@ impl Rings {
         let counted = bytes.checked_next_multiple_of(STEP_BYTES).unwrap_or(u64::MAX);
         let reserve = |used: u64| used.checked_add(counted).filter(|sum| *sum <= self.max_bytes);
         self.used_bytes
-            .fetch_update(Relaxed, Relaxed, reserve)
+            .try_update(Relaxed, Relaxed, reserve)
             .map_err(|used| RingError::Full(counted, self.max_bytes - used))?;
         let _reservation = Reservation(self.clone(), counted);
         let id = RingId(self.next_id.fetch_add(1, Relaxed));

@@ -128,7 +128,7 @@ impl<'e> Batch<'e> {
     #[inline]
     pub fn prefetch(&self, keys: impl Iterator<Item = (PartitionId, u64)>) {
         let Some(directory) = self.executor.partitions.prefetch_directory.try_read() else { return };
-        let mut records = SmallVec::<[PendingRecord<'_>; PREFETCH_GROUP]>::new();
+        let mut records = SmallVec::<PendingRecord<'_>, PREFETCH_GROUP>::new();
         for (partition, hash) in keys {
             if let Some(partition) = self.executor.partitions.get(partition) {
                 partition.prefetch_lock();

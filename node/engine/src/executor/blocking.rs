@@ -52,7 +52,7 @@ impl Executor {
     ) -> Result<Option<Reply>, Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
         let writes = command.spec.may_write();
-        let keys: SmallVec<[Bytes; 1]> = command.owned_keys().collect();
+        let keys: SmallVec<Bytes, 1> = command.owned_keys().collect();
         let scope = || LockScope::of_keys(keys.iter().map(AsRef::as_ref));
         let mut cancelled = pin!(cancelled);
         loop {
@@ -124,7 +124,7 @@ impl Executor {
         mut command: OwnedCommand,
     ) -> Result<(), Rejection> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
-        let keys: SmallVec<[Bytes; 1]> = command.owned_keys().collect();
+        let keys: SmallVec<Bytes, 1> = command.owned_keys().collect();
         // XREAD takes nothing, so it can wait like any other command.
         let is_watcher = command.spec.group != Group::Stream;
         let attempt = |batch: &mut Batch<'_>| {

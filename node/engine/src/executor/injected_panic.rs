@@ -3,7 +3,6 @@
 use super::{Executor, OwnedCommand, Rejection, batch::Outcome, operation::Operation};
 use crate::partitions::{Caller, LockScope};
 use predis_types::PartitionId;
-use std::convert::Infallible;
 
 /// How the operation that panics holds its partition.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +26,7 @@ impl Executor {
         site: PanicSite,
     ) -> Rejection {
         let args = command.borrowed_args();
-        let body = |operation: &mut Operation<'_>| -> Outcome<Infallible> {
+        let body = |operation: &mut Operation<'_>| -> Outcome<!> {
             let request = operation.shard.request(command.spec, &args);
             operation.execute_to_value(&caller, &request);
             panic!("injected panic in partition {partition}");

@@ -68,7 +68,7 @@ impl OwnedCommand {
     }
 
     /// Returns the arguments as slices, beginning with the command's name.
-    pub fn borrowed_args(&self) -> SmallVec<[&[u8]; 8]> {
+    pub fn borrowed_args(&self) -> SmallVec<&[u8], 8> {
         borrowed(&self.args)
     }
 
@@ -84,7 +84,7 @@ impl OwnedCommand {
 }
 
 /// Returns owned arguments as slices.
-pub(super) fn borrowed(args: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
+pub(super) fn borrowed(args: &[Bytes]) -> SmallVec<&[u8], 8> {
     args.iter().map(|arg| &arg[..]).collect()
 }
 

@@ -282,7 +282,7 @@ struct Calls {
 /// A key with its hash. Scripts tend to use one key in several calls, and comparing it is cheaper than hashing it again.
 #[derive(Default)]
 struct LastKey {
-    bytes: SmallVec<[u8; LAST_KEY_BYTES]>,
+    bytes: SmallVec<u8, LAST_KEY_BYTES>,
     hash: Option<u64>,
 }
 
@@ -291,7 +291,7 @@ impl LastKey {
         if key.len() > LAST_KEY_BYTES {
             LastKey::default()
         } else {
-            LastKey { bytes: SmallVec::from_slice(key), hash: Some(hash) }
+            LastKey { bytes: SmallVec::from(key), hash: Some(hash) }
         }
     }
 

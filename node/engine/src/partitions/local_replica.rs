@@ -182,7 +182,7 @@ impl ReplicaState {
 /// After a tenant gets a new pool, its entry refers to the previous pool until the keys have been migrated. Most nodes have
 /// a single tenant, so one entry is stored inline.
 #[derive(Default)]
-pub(crate) struct Pools(SmallVec<[(TenantId, Arc<Pool>); 1]>);
+pub(crate) struct Pools(SmallVec<(TenantId, Arc<Pool>), 1>);
 
 impl Pools {
     #[inline]

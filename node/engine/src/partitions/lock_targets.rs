@@ -126,7 +126,7 @@ impl LockSet {
 }
 
 /// The keys that an operation accesses.
-pub(crate) struct LockScope(pub(crate) SmallVec<[LockTarget; 2]>);
+pub(crate) struct LockScope(pub(crate) SmallVec<LockTarget, 2>);
 
 impl LockScope {
     /// Returns the scope of an operation that accesses no keys, or only keys that it has locked itself.

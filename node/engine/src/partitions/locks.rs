@@ -48,13 +48,13 @@ impl LockLease {
     /// Sets the expiry time. Returns false if the lease is broken.
     pub(crate) fn renew_until(&self, expires_us: u64) -> bool {
         let renew = |current| (current != LockLease::BROKEN).then_some(expires_us);
-        self.expires_us.fetch_update(Relaxed, Relaxed, renew).is_ok()
+        self.expires_us.try_update(Relaxed, Relaxed, renew).is_ok()
     }
 
     /// Breaks the lease if it has expired. Returns true if it is broken.
     fn break_if_expired(&self, now_us: u64) -> bool {
         let expire = |current| (current <= now_us).then_some(LockLease::BROKEN);
-        self.expires_us.fetch_update(Relaxed, Relaxed, expire).is_ok()
+        self.expires_us.try_update(Relaxed, Relaxed, expire).is_ok()
     }
 }
 

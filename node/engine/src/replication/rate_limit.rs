@@ -56,7 +56,7 @@ impl RateLimiter {
         let pay =
             |paid_at_us: u64| Some(paid_at_us.max(now_us.saturating_sub(BURST_US)).saturating_add(cost_us));
         // The update cannot fail, because `pay` always returns `Some`.
-        let _ = self.paid_at_us.fetch_update(Relaxed, Relaxed, pay);
+        let _ = self.paid_at_us.try_update(Relaxed, Relaxed, pay);
     }
 }
 

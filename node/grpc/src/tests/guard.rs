@@ -15,7 +15,6 @@ use predis_transport::Caller;
 use predis_types::{Incarnation, NodeId, Secret};
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     future::{Ready, ready},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     task::{Context, Poll},
@@ -28,10 +27,10 @@ struct CountingService(std::sync::Arc<AtomicUsize>);
 
 impl Service<http::Request<Body>> for CountingService {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = Ready<Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = Ready<Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

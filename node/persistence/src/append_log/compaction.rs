@@ -11,7 +11,7 @@ use super::{POLL_INTERVAL, RETRY_DELAY, Shared};
 use predis_engine::{LogSettings, LogSurvey, SnapshotStep};
 use predis_io::WriteError;
 use predis_types::planted::{self, Bug};
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often the need for a compaction is checked.
@@ -79,7 +79,7 @@ struct Compactor {
 
 /// Compacts the log when that is due or requested, and writes the first snapshot of replicas that are not in it. Ends only when
 /// a sync fails.
-pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
+pub(super) async fn run(shared: Arc<Shared>) -> Result<!, WriteError> {
     let log = &shared.log;
     let mut compactor =
         Compactor { shared: shared.clone(), disk_per_memory: 1.0, page_bytes: 0, last_compacted: None };

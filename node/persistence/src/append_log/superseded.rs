@@ -9,7 +9,7 @@ use predis_io::WriteError;
 use predis_log::{ReadError, recover_superseded};
 use predis_meta::PartitionState;
 use predis_types::PartitionId;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -29,7 +29,7 @@ fn only_on_disk(serving: &NodeStorage, is_selected: impl Fn(&PartitionState) -> 
 
 /// Loads a replica's data from before an interrupted full sync if its partition has no in-sync replica, and drops that data if
 /// the partition has moved to other nodes. Ends only when an fsync fails.
-pub(super) async fn run(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
+pub(super) async fn run(shared: Arc<Shared>) -> Result<!, WriteError> {
     loop {
         shared.activity.sleep(CHECK_INTERVAL).await;
         let serving = shared.serving().await;

@@ -4,7 +4,7 @@ use super::{POLL_INTERVAL, Shared, group_commit::GroupCommit, writer::count_sync
 use predis_engine::SyncPolicy;
 use predis_io::WriteError;
 use predis_types::planted::{self, Bug};
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The pause between writes that no reply waits for. It lets records accumulate, and bounds what `kill -9` loses.
@@ -17,7 +17,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const RARE_SYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Writes records as they are queued. Under `appendfsync always`, each write includes a sync.
-pub(super) async fn write_records(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
+pub(super) async fn write_records(shared: Arc<Shared>) -> Result<!, WriteError> {
     let log = &shared.log;
     let mut group = GroupCommit::new(log);
     loop {
@@ -46,7 +46,7 @@ async fn write_once(shared: &Shared, is_idle: bool) -> Result<(), WriteError> {
 }
 
 /// Syncs the log as `appendfsync` requires, and on request. Records continue to be written during a sync.
-pub(super) async fn sync_periodically(shared: Arc<Shared>) -> Result<Infallible, WriteError> {
+pub(super) async fn sync_periodically(shared: Arc<Shared>) -> Result<!, WriteError> {
     let log = &shared.log;
     let mut checked_at = Instant::now();
     let mut synced_at = checked_at;

@@ -17,7 +17,7 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Entries<R> {
     /// The entries' epochs, run-length encoded in log order. No run is empty, and usually there is only one.
-    runs: SmallVec<[Run; 1]>,
+    runs: SmallVec<Run, 1>,
     payloads: R,
 }
 

@@ -58,7 +58,7 @@ pub(crate) struct CallFrame {
 /// A command that a script has called.
 pub struct Call<'m> {
     /// The command's name and its arguments, borrowed from Lua's strings.
-    pub args: SmallVec<[&'m [u8]; 8]>,
+    pub args: SmallVec<&'m [u8], 8>,
     /// Where the reply goes.
     pub reply: ReplySlot<'m>,
 }

@@ -18,7 +18,7 @@ pub(super) struct Numbers {
     /// Each number, as its [`rank`], with its document.
     ordered: BTreeSet<(i64, DocId)>,
     /// The numbers of each document.
-    values: Vec<SmallVec<[f64; 1]>>,
+    values: Vec<SmallVec<f64, 1>>,
 }
 
 /// Maps numbers to integers in the same order.

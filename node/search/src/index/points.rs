@@ -18,7 +18,7 @@ const MARGIN_DEGREES: f64 = 1e-9;
 pub(super) struct Points {
     latitudes: Numbers,
     /// The longitudes of each document, in the order of its latitudes.
-    longitudes: Vec<SmallVec<[f64; 1]>>,
+    longitudes: Vec<SmallVec<f64, 1>>,
 }
 
 impl Points {

@@ -80,7 +80,7 @@ pub(crate) struct Vectors {
     graph: Option<Graph>,
     /// The documents that have a vector.
     members: RoaringBitmap,
-    of_document: Vec<SmallVec<[VectorId; 2]>>,
+    of_document: Vec<SmallVec<VectorId, 2>>,
     /// The document of each vector.
     owners: Vec<DocId>,
     /// The vectors that have yet to be linked into the graph.

@@ -154,7 +154,7 @@ fn generate_password(args: &[Bytes]) -> Result<Reply, Error> {
         ));
     }
     let mut digits = vec![0; (bits as usize).div_ceil(4)];
-    rustls::crypto::ring::default_provider()
+    predis_net::crypto_provider()
         .secure_random
         .fill(&mut digits)
         .map_err(|_| Error::Message("ACL GENPASS could not get random bytes from the operating system"))?;

@@ -7,7 +7,6 @@ use crate::server::ACCEPT_BACKOFF;
 use bytes::{Bytes, BytesMut};
 use predis_io::{BoxedStream, Incoming, Listener, Pending, SharedListener};
 use predis_resp::{Limits, Protocol, Reply, RequestDecoder};
-use std::convert::Infallible;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::JoinSet,
@@ -31,7 +30,7 @@ const EMPTY_CLUSTER_INFO: &str = "cluster_state:fail\r\ncluster_slots_assigned:0
 const MAX_CONNECTIONS: usize = 1000;
 
 /// Accepts connections on RESP listeners and rejects their commands. Dropping the future closes the connections.
-pub fn reject_all_commands(listeners: Vec<SharedListener>) -> Pending<'static, Infallible> {
+pub fn reject_all_commands(listeners: Vec<SharedListener>) -> Pending<'static, !> {
     Box::pin(async move {
         futures_util::future::join_all(
             listeners.into_iter().map(|listener| accept_loop(listener, LOADING_ERROR)),
@@ -42,12 +41,12 @@ pub fn reject_all_commands(listeners: Vec<SharedListener>) -> Pending<'static, I
 }
 
 /// Like [`reject_all_commands`], with [`EMPTY_NODE_ERROR`].
-pub fn reject_as_empty(listener: SharedListener) -> Pending<'static, Infallible> {
+pub fn reject_as_empty(listener: SharedListener) -> Pending<'static, !> {
     Box::pin(accept_loop(listener, EMPTY_NODE_ERROR))
 }
 
 /// Accepts connections on one listener and serves each with [`serve_connection`].
-async fn accept_loop(mut listener: SharedListener, error: &'static str) -> Infallible {
+async fn accept_loop(mut listener: SharedListener, error: &'static str) -> ! {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

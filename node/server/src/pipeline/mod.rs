@@ -100,7 +100,7 @@ struct Pipeline<'p> {
     /// The index after the last request to execute.
     end: usize,
     /// The replies of the current batch, which belong to the requests just before `next`.
-    buffered: SmallVec<[BufferedReply; 2]>,
+    buffered: SmallVec<BufferedReply, 2>,
     /// The commands of the current batch that other nodes serve.
     forwarded: Vec<NodeRun<'p>>,
     /// The time at which the current batch has begun.
@@ -329,7 +329,7 @@ impl<'p> Pipeline<'p> {
         // Most tenants have no rate limit, so their commands skip the check.
         let limited = identity.filter(|identity| identity.tenant_state.has_rate_limit());
         let requests = self.requests;
-        let mut group = SmallVec::<[PlannedCommand<'_>; PREFETCH_GROUP]>::new();
+        let mut group = SmallVec::<PlannedCommand<'_>, PREFETCH_GROUP>::new();
         let reason = 'batch: loop {
             if self.next >= self.end {
                 break BatchEnd::Done;

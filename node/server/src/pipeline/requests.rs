@@ -13,7 +13,7 @@ pub(crate) struct Requests<'b> {
     /// The arguments of all requests, one request after the other.
     args: Vec<&'b [u8]>,
     /// The index in `args` at which each request begins, followed by the end of the last. A single request needs no allocation.
-    bounds: SmallVec<[usize; 2]>,
+    bounds: SmallVec<usize, 2>,
     /// The same arguments as owned values, if this is a single request that was decoded into its own memory. Otherwise empty.
     pub(super) owned: &'b [Bytes],
 }
@@ -60,7 +60,7 @@ impl<'b> Requests<'b> {
     pub(crate) fn one(owned: &'b [Bytes]) -> Requests<'b> {
         Requests {
             args: owned.iter().map(|arg| &arg[..]).collect(),
-            bounds: SmallVec::from_slice(&[0, owned.len()]),
+            bounds: SmallVec::from(&[0, owned.len()]),
             owned,
         }
     }

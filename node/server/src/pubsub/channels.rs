@@ -251,7 +251,7 @@ impl Channels {
             if message.is_sharded { SubscriptionKind::Sharded } else { SubscriptionKind::Pattern };
         let tables =
             subscribers.range_mut((tenant, SubscriptionKind::of_message(message))..=(tenant, last_kind));
-        let mut recipients = SmallVec::<[Recipient<'_>; 4]>::new();
+        let mut recipients = SmallVec::<Recipient<'_>, 4>::new();
         for (&(_, kind), by_name) in tables {
             if kind == SubscriptionKind::Pattern {
                 let matches = by_name.iter_mut().filter(|(pattern, _)| glob_matches(pattern, channel));

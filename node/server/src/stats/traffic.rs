@@ -26,7 +26,7 @@ const OUTAGE_ERRORS: [&str; 6] = ["AMBIGUOUS", "CLUSTERDOWN", "LOADING", "MISCON
 const MAX_PARTITIONS: usize = 16;
 
 /// The partitions of one command.
-pub(crate) type Route = SmallVec<[PartitionId; 4]>;
+pub(crate) type Route = SmallVec<PartitionId, 4>;
 
 #[derive(Default)]
 struct Counters {
@@ -90,7 +90,7 @@ impl Server {
             return None;
         }
         let mut bits = [0; 32];
-        rustls::crypto::ring::default_provider().secure_random.fill(&mut bits).ok()?;
+        predis_net::crypto_provider().secure_random.fill(&mut bits).ok()?;
         let token = Secret::token(&bits);
         self.context.access.allow_probe(token.digest());
         Some(token)

@@ -28,8 +28,8 @@ pub(crate) fn split_time(value: &[u8]) -> (Option<u64>, &[u8]) {
 
 /// Appends a field with its expiry time to packed fields.
 pub(crate) fn put_timed(name: &[u8], at_ms: Option<u64>, value: &[u8], out: &mut Vec<u8>) {
-    let mut whole = SmallVec::<[u8; 128]>::from_slice(&at_ms.unwrap_or(NEVER).to_be_bytes());
-    whole.extend_from_slice(value);
+    let mut whole = SmallVec::<u8, 128>::from(&at_ms.unwrap_or(NEVER).to_be_bytes());
+    whole.extend_from_slice_copy(value);
     packed::put((name, Some(&whole)), out);
 }
 

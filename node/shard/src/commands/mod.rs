@@ -61,12 +61,14 @@ pub(crate) fn at_least(min: i64, text: &[u8], message: &'static str) -> Result<u
 }
 
 /// Returns an option name in uppercase, truncated to 16 bytes, which is longer than any valid option.
-pub(crate) fn word(arg: &[u8]) -> SmallVec<[u8; 16]> {
+pub(crate) fn word(arg: &[u8]) -> SmallVec<u8, 16> {
     let mut word = [0; 16];
     let len = arg.len().min(word.len());
     word[..len].copy_from_slice(&arg[..len]);
     word.make_ascii_uppercase();
-    SmallVec::from_buf_and_len(word, len)
+    let mut word = SmallVec::from(word);
+    word.truncate(len);
+    word
 }
 
 /// Removes and returns the first of `args`, or returns a syntax error if there is none.

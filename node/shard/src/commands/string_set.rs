@@ -200,9 +200,8 @@ fn mset_keys<'a>(
     request: &Request<'a>,
     name: &'static str,
 ) -> Result<Vec<Key<'a>>, CommandError> {
-    let pairs = request.args[1..].chunks_exact(2);
-    if pairs.remainder().is_empty() {
-        Ok(store.prefetch(pairs.map(|pair| pair[0])))
+    if let (pairs, []) = request.args[1..].as_chunks() {
+        Ok(store.prefetch(pairs.iter().map(|[key, _value]| *key)))
     } else {
         Err(WrongArity { name }.into())
     }

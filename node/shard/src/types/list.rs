@@ -57,8 +57,8 @@ fn between(left: Pair<'_>, right: Pair<'_>) -> Option<Short> {
 }
 
 fn name_of(whole: i64, fraction: u128) -> Short {
-    let mut name = Short::from_slice(&ordinal::signed(whole));
-    name.extend_from_slice(ordinal::trimmed(&fraction.to_be_bytes()));
+    let mut name = Short::from(&ordinal::signed(whole)[..]);
+    name.extend_from_slice_copy(ordinal::trimmed(&fraction.to_be_bytes()));
     name
 }
 

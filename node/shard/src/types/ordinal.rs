@@ -10,7 +10,7 @@ use std::ops::Deref;
 use smallvec::SmallVec;
 
 /// Bytes that are put together, mostly few.
-pub(super) type Short = SmallVec<[u8; 48]>;
+pub(super) type Short = SmallVec<u8, 48>;
 
 const SMALL: u8 = 0x80;
 const LARGE: u8 = 0xf0;

@@ -96,7 +96,7 @@ mod tests {
         Model {
             tenant: Default::default(),
             status,
-            trial: Some(trial).filter(|_| status == ModelStatus::Trial),
+            trial: (status == ModelStatus::Trial).then_some(trial),
             reason: String::new(),
             document: None,
             source: String::new(),

@@ -22,7 +22,7 @@ impl Fixture {
     async fn connect_to_server(&self, presented: Issued) -> Result<(), String> {
         let (client, server) = tokio::io::duplex(64 * 1024);
         let connector = self.tls.connector(Arc::new(PipeConnector(Mutex::new(Some(client)))));
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

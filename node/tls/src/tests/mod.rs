@@ -15,7 +15,6 @@ use predis_types::ManualClock;
 use rustls::{
     ClientConfig, RootCertStore, SupportedProtocolVersion,
     client::Resumption,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use std::{io, net::SocketAddr};
@@ -136,7 +135,7 @@ impl Client {
         roots.add(CertificateDer::from_pem_slice(self.trusted.as_bytes()).unwrap()).unwrap();
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(NOW_S * 1000));
         let builder = ClientConfig::builder_with_details(
-            Arc::new(ring::default_provider()),
+            Arc::new(predis_net::crypto_provider()),
             Arc::new(time::NodeTime(clock)),
         );
         let builder = builder.with_protocol_versions(self.versions).unwrap().with_root_certificates(roots);

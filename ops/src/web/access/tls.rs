@@ -176,7 +176,7 @@ fn configure(
     // The parser's error may quote the key, so it is dropped.
     let key = PrivateKeyDer::from_pem_slice(&read(key_file)?)
         .map_err(|_| ConsoleTlsError::NoKey(key_file.to_owned()))?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(predis_net::crypto_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain.clone(), key))
         .map_err(|error| ConsoleTlsError::Unusable {

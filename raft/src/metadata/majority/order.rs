@@ -3,14 +3,15 @@
 use super::MemberStatus;
 use crate::{
     generation::Generation,
-    metadata::MetaRaft,
+    metadata::{MetaRaft, elections::since_quorum_ack},
     transport::internal,
-    types::{Entry, LogId, Proposal, TypeConfig},
+    types::{Entry, LogId, Payload, Proposal, Vote, log_id},
     voters::{Candidate, choose},
 };
 use openraft::{
-    BasicNode, CommittedLeaderId, EntryPayload, Membership, ServerState, Vote,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    BasicNode, EntryPayload, Membership, ServerState,
+    raft::{AppendEntriesRequest, AppendError},
+    rt::WatchReceiver,
 };
 use predis_meta::{Action, ClusterState, Expect, MetaCommand, Mode};
 use predis_types::NodeId;
@@ -88,7 +89,7 @@ impl MetaRaft {
                     || Status::failed_precondition("another majority recovery has started in the meantime");
                 let _exclusive = self.fence.lock_exclusive(plan.generation).await.ok_or_else(superseded)?;
                 self.force_membership(&plan).await?;
-                self.raft.trigger().elect().await.map_err(internal)?;
+                self.raft.trigger().elect(false).await.map_err(internal)?;
             }
         }
         self.status()
@@ -99,12 +100,14 @@ impl MetaRaft {
         let log = self.log.last_log_id().map_err(internal)?;
         let published = self.published();
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         if let Err(fatal) = &metrics.running_state {
             return Err(Status::unavailable(fatal.to_string()));
         }
-        let since_contact_ms = self.last_leader_contact().elapsed().as_millis() as u64;
         let is_leader = metrics.state == ServerState::Leader;
+        let quiet = since_quorum_ack(&metrics)
+            .filter(|_| is_leader)
+            .unwrap_or_else(|| self.last_leader_contact().elapsed());
         let set = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         Ok(MemberStatus {
             generation: self.fence.own(),
@@ -113,7 +116,7 @@ impl MetaRaft {
             last: log,
             applied: published.index,
             leader: metrics.current_leader.map(NodeId).filter(|leader| leader.0 != RECOVERY_LEADER_ID),
-            quiet_ms: metrics.millis_since_quorum_ack.filter(|_| is_leader).unwrap_or(since_contact_ms),
+            quiet_ms: quiet.as_millis() as u64,
             voters: metrics.membership_config.membership().get_joint_config().iter().map(set).collect(),
             members: members(&published.state),
             reaches: BTreeSet::new(),
@@ -179,7 +182,8 @@ impl MetaRaft {
             .iter()
             .map(|node| (node.0, BasicNode::new(addresses.get(&node.0).cloned().unwrap_or_default())))
             .collect();
-        payloads.insert(0, EntryPayload::Membership(Membership::new(vec![voters], nodes)));
+        let membership = Membership::new(vec![voters], nodes).map_err(internal)?;
+        payloads.insert(0, EntryPayload::Membership(membership));
         self.force_append(last, payloads, plan.term).await
     }
 
@@ -202,15 +206,14 @@ impl MetaRaft {
     async fn force_append(
         &self,
         last: Option<LogId>,
-        payloads: Vec<EntryPayload<TypeConfig>>,
+        payloads: Vec<Payload>,
         known_term: u64,
     ) -> Result<(), Status> {
         let mut term = known_term.max(self.leadership().term) + 1;
         for _ in 0..MAX_APPEND_ATTEMPTS {
-            let leader = CommittedLeaderId::new(term, RECOVERY_LEADER_ID);
             let next = last.map_or(0, |last| last.index + 1);
-            let entry = |(index, payload): (u64, &EntryPayload<TypeConfig>)| Entry {
-                log_id: LogId::new(leader, index),
+            let entry = |(index, payload): (u64, &Payload)| Entry {
+                log_id: log_id(term, RECOVERY_LEADER_ID, index),
                 payload: payload.clone(),
             };
             let request = AppendEntriesRequest {
@@ -220,9 +223,9 @@ impl MetaRaft {
                 leader_commit: None,
             };
             match self.raft.append_entries(request).await.map_err(internal)? {
-                AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => return Ok(()),
-                AppendEntriesResponse::HigherVote(vote) => term = vote.leader_id().term + 1,
-                AppendEntriesResponse::Conflict => {
+                Ok(_) => return Ok(()),
+                Err(AppendError::HigherVote(vote)) => term = vote.leader_id().term + 1,
+                Err(AppendError::Conflict { .. }) => {
                     return Err(Status::aborted("the Raft log changed during the recovery"));
                 }
             }

@@ -154,7 +154,7 @@ impl MemberSurvey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::CommittedLeaderId;
+    use crate::types::log_id;
 
     const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
@@ -164,7 +164,7 @@ mod tests {
 
     /// Returns the status of a member that has long been without a leader, and whose log ends at `index` in `term`.
     fn status(voters: &[u64], term: u64, index: u64) -> MemberStatus {
-        let last = Some(LogId::new(CommittedLeaderId::new(term, 1), index));
+        let last = Some(log_id(term, 1, index));
         MemberStatus {
             last,
             term,

@@ -118,7 +118,7 @@ impl ConnectionLike for Connection {
     fn req_packed_command<'a>(&'a mut self, cmd: &'a Cmd) -> RedisFuture<'a, Value> {
         Box::pin(async move {
             let cursor = cursor_of(cmd);
-            let args: SmallVec<[&[u8]; 8]> = args_of(cmd, &cursor).collect();
+            let args: SmallVec<&[u8], 8> = args_of(cmd, &cursor).collect();
             let value = self.execute(&args).await?;
             Ok(if cmd.is_no_response() { Value::Nil } else { value })
         })

@@ -69,7 +69,7 @@ impl App {
     fn get(&mut self, key: &str) -> bool {
         let client = self.send();
         let (meter, proxy) = self.route(key, client);
-        let client = Some(client).filter(|_| proxy.is_none());
+        let client = proxy.is_none().then_some(client);
         if let Some(cost) = self.costs.get(key) {
             meter.note_hit(hash(key), *cost, client, self.now_us);
             proxy.iter().for_each(|proxy| proxy.note_hit(hash(key)));

@@ -221,7 +221,7 @@ const UNICODE_ESCAPE_LEN: usize = 6;
 
 /// Decodes the `\uXXXX` at the start of `text`, or the two of them that form a surrogate pair.
 fn unicode_escape(text: &[u8]) -> Option<char> {
-    let units = text.chunks_exact(UNICODE_ESCAPE_LEN).map_while(|escape| {
+    let units = text.as_chunks::<UNICODE_ESCAPE_LEN>().0.iter().map_while(|escape| {
         let mut digits = escape.strip_prefix(b"\\u")?.iter().map(|digit| char::from(*digit).to_digit(16));
         digits.try_fold(0, |unit: u16, digit| Some(unit << 4 | digit? as u16))
     });

@@ -23,7 +23,7 @@ pub(super) async fn run(request: &Request<'_>, ring: &Ring) -> Result<Reply, Err
     let keys = parse_keys(&args[3], &args[4])?;
     let rows = parse_rows(ring, &args[1], &args[2], keys.count())?;
     // With a row size of 0, the client only wants the lengths.
-    let target = Some(Target { ring, rows, selection: None }).filter(|_| rows.row_bytes > 0);
+    let target = (rows.row_bytes > 0).then_some(Target { ring, rows, selection: None });
     let lengths = look_up(request, &keys, Atomicity::Partition, target).await?;
     Ok(Reply::Bulk(lengths.into_iter().flat_map(i32::to_le_bytes).collect()))
 }

@@ -5,7 +5,7 @@ use crate::clients::pushes::{CHUNK_BYTES, Log, SharedMemory, Span};
 use crate::clients::session::{ListenerKind, Session};
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Protocol, encode_bulk, encode_bulk_head};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -39,7 +39,7 @@ pub(super) struct Message<'a> {
 }
 
 /// An encoded message: one span, or a header, a shared payload and a line end.
-type Encoded = SmallVec<[Span; 3]>;
+type Encoded = SmallVec<Span, 3>;
 
 impl Message<'_> {
     /// Queues the message for all subscribers of `recipients`, and returns their number.
@@ -91,17 +91,17 @@ impl Message<'_> {
         memory: &SharedMemory,
     ) -> Encoded {
         let Some(payload) = shared_payload else {
-            return smallvec![log.append(Some(memory), |out| {
+            return SmallVec::from([log.append(Some(memory), |out| {
                 header.encode(self.channel, self.payload.len(), out);
                 encode_bulk(self.payload, out);
-            })];
+            })]);
         };
         let head = log.append(Some(memory), |out| {
             header.encode(self.channel, 0, out);
             encode_bulk_head(self.payload.len(), out);
         });
         let line_end = log.append(Some(memory), |out| out.extend_from_slice(b"\r\n"));
-        smallvec![head, payload.clone(), line_end]
+        SmallVec::from([head, payload.clone(), line_end])
     }
 }
 

@@ -11,7 +11,6 @@ use predis_shard::CommandSink;
 use predis_types::{PartitionId, TenantId, lock};
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     future::poll_fn,
     io,
     net::SocketAddr,
@@ -116,7 +115,7 @@ fn random_id(context: &NodeContext) -> String {
 async fn read_acknowledgements(
     mut reading: ReadHalf<&mut BoxedStream>,
     acknowledged: watch::Sender<Option<u64>>,
-) -> Result<Infallible, String> {
+) -> Result<!, String> {
     let mut decoder = RequestDecoder::new(Limits::before_authentication());
     let mut input = BytesMut::new();
     while reading.read_buf(&mut input).await.is_ok_and(|size_bytes| size_bytes > 0) {
@@ -150,7 +149,7 @@ impl Sync<'_> {
         &mut self,
         addr: SocketAddr,
         acknowledgements: watch::Receiver<Option<u64>>,
-    ) -> Result<Infallible, String> {
+    ) -> Result<!, String> {
         let server = self.server;
         let context = &server.context;
         let tenant = self.session.tenant();
@@ -269,7 +268,7 @@ impl Sync<'_> {
         &mut self,
         subscription: &Subscription,
         mut acknowledgements: watch::Receiver<Option<u64>>,
-    ) -> Result<Infallible, String> {
+    ) -> Result<!, String> {
         let clock = &self.server.context.clock;
         subscription.update(|replica| replica.is_online = true);
         let is_psync = self.is_psync;
@@ -324,7 +323,7 @@ async fn supervise(
     tenant: TenantId,
     partition: PartitionId,
     subscription: &Subscription,
-) -> Result<Infallible, String> {
+) -> Result<!, String> {
     let mut metadata = context.meta.watch();
     loop {
         metadata.mark_unchanged();

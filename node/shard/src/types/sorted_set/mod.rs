@@ -216,7 +216,7 @@ pub(crate) fn zadd(store: &mut Store<'_>, request: &Request<'_>) -> Result<Reply
         "ERR INCR option supports a single increment-element pair",
     )?;
     let members = pairs.iter().map(|[score, member]| double(score).map(|score| (*member, score)));
-    adding.add(store, request.key(), &members.collect::<Result<smallvec::SmallVec<[_; 2]>, _>>()?)
+    adding.add(store, request.key(), &members.collect::<Result<smallvec::SmallVec<_, 2>, _>>()?)
 }
 
 /// `ZRANK`, `ZREVRANK key member [WITHSCORE]`

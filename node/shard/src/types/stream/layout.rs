@@ -105,7 +105,7 @@ fn entry_name(id: Id) -> Encoded<2> {
 }
 
 fn with_rest(mut bytes: Short, rest: &[u8]) -> Short {
-    bytes.extend_from_slice(rest);
+    bytes.extend_from_slice_copy(rest);
     bytes
 }
 
@@ -114,7 +114,7 @@ fn tagged<'t>(tag: u8, texts: impl IntoIterator<Item = &'t [u8]>) -> Short {
     bytes.push(tag);
     for text in texts {
         put(text.len() as u64, &mut bytes);
-        bytes.extend_from_slice(text);
+        bytes.extend_from_slice_copy(text);
     }
     bytes
 }

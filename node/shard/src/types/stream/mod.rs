@@ -90,7 +90,7 @@ fn id_text(id: Id) -> Short {
     let mut text = [b'-'; 41];
     let sequence_start = write_digits(id as u64, &mut text);
     let start = write_digits((id >> 64) as u64, &mut text[..sequence_start - 1]);
-    Short::from_slice(&text[start..])
+    Short::from(&text[start..])
 }
 
 /// Writes a number in decimal at the end of `out`, and returns the index of its first digit.

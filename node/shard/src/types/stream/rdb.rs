@@ -128,10 +128,7 @@ pub(crate) struct EarlierPieces {
 impl EarlierPieces {
     pub(in crate::types) fn of(fields: Fields<'_>) -> EarlierPieces {
         let stream = Stream(fields);
-        EarlierPieces {
-            usual_names: stream.usual_names().map(Short::from_slice),
-            last_id: stream.head().last,
-        }
+        EarlierPieces { usual_names: stream.usual_names().map(Short::from), last_id: stream.head().last }
     }
 }
 

@@ -14,7 +14,7 @@ fn token(random: &mut Generator<'_>, at_ms: u64) -> NewToken {
     let end = (at_ms + random.below(30_000)).saturating_sub(2000);
     let id = random.name("k");
     let hash = format!("{:064x}", random.below(40));
-    NewToken { id, hash, expires_at_ms: Some(end).filter(|_| random.one_in(2)) }
+    NewToken { id, hash, expires_at_ms: random.one_in(2).then_some(end) }
 }
 
 /// Occasionally makes a cluster's initial users invalid.
@@ -38,13 +38,13 @@ pub fn users(random: &mut Generator<'_>, at_ms: u64) -> Action {
             Action::CreateUser { user: NewUser { name, tenant, role, tokens } }
         }
         3 => {
-            let role = Some(role(random)).filter(|_| random.one_in(2));
-            Action::UpdateUser { name, role, enabled: Some(random.one_in(2)).filter(|_| random.one_in(2)) }
+            let role = random.one_in(2).then(|| role(random));
+            Action::UpdateUser { name, role, enabled: random.one_in(2).then(|| random.one_in(2)) }
         }
         4 => Action::RemoveUser { name },
         5..=7 => {
             let others = (at_ms + random.below(30_000)).saturating_sub(2000);
-            let others_expire_at_ms = Some(others).filter(|_| random.one_in(2));
+            let others_expire_at_ms = random.one_in(2).then_some(others);
             Action::AddToken { user: name, token: token(random, at_ms), others_expire_at_ms }
         }
         _ => Action::RevokeToken { user: name, id: random.name("k") },
