@@ -71,6 +71,7 @@ const MIN_PURGE_KIB: c_long = 64;
 /// Configures mimalloc. Call it on the main thread, before that allocates much or starts other threads.
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
 pub fn configure() {
+    heap::deny_huge_pages_to_first_objects();
     // SAFETY: no other thread reads the options yet, and the allocator works with any value of these.
     unsafe {
         mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);

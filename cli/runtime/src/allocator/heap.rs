@@ -56,8 +56,13 @@ const RELEASE_STEP_BYTES: usize = 2 << 20;
 const MIN_RELEASE_BYTES: usize = 1 << 20;
 const RELEASE_SHARE: usize = 8;
 
+/// The start of mimalloc's first arena, which holds the small objects of an empty node.
+const SPARSE_BYTES: usize = 32 << 20;
+const HUGE_PAGE_BYTES: usize = 2 << 20;
+
 const MADV_DONTNEED: c_int = 4;
 const MADV_HUGEPAGE: c_int = 14;
+const MADV_NOHUGEPAGE: c_int = 15;
 
 unsafe extern "C" {
     fn madvise(address: *mut c_void, size_bytes: usize, advice: c_int) -> c_int;
@@ -77,6 +82,16 @@ fn annotate(address: usize, used_bytes: usize, size_bytes: usize) {
 
 #[cfg(not(feature = "asan"))]
 fn annotate(_address: usize, _used_bytes: usize, _size_bytes: usize) {}
+
+/// Denies huge pages to the start of mimalloc's first arena. Call it on the main thread, before that allocates much.
+///
+/// Each thread has a page there for each size that it uses, with few objects in it, so huge pages would be mostly empty.
+pub(super) fn deny_huge_pages_to_first_objects() {
+    let mut probe = Box::new(0u8);
+    let first = ptr::from_mut(&mut *probe).map_addr(|address| address - address % HUGE_PAGE_BYTES);
+    // SAFETY: this advice changes no contents, whatever is mapped in the range.
+    unsafe { madvise(first.cast(), SPARSE_BYTES, MADV_NOHUGEPAGE) };
+}
 
 /// What a stripe's lock protects.
 struct Ranges {
