@@ -9,6 +9,7 @@ import redis
 from harness import Cluster, assert_stays, wait_until
 from harness.keys import partition_keys, partition_of, value_of
 
+from . import logs
 from .datasets import Strings, assert_kept, retry
 
 # Longer than the default `lost-after` of 10 s.
@@ -93,6 +94,32 @@ def test_quorum_partitions_need_an_operator_to_resume_from_a_snapshot_after_a_cr
     assert node.ctl_json("cluster", "accept-loss", "--yes") == {"complete": 0, "outdated": count, "empty": 0, "done": True}
     assert_kept(node.client, STRINGS)
     assert node.client.get("unsaved") is None
+
+
+def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resuming(lab):
+    cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
+    STRINGS.replicate(cluster)
+    cluster.stop()
+    # The partitions of the third node wait for it, because it has stopped cleanly.
+    majority = Cluster(cluster[:2])
+
+    def outcome_of_waiting_partitions():
+        for node in majority:
+            node.spawn()
+
+        def only_the_third_node_is_awaited():
+            status = majority[0].status()
+            vacant = [partition for partition in status["partitions"] if not partition["primary"]]
+            waits = [(wait["reason"], len(wait["nodes"]), len(wait["partitions"])) for wait in status["waits"]]
+            return waits == [("holder", 1, len(vacant))]
+
+        wait_until(only_the_third_node_is_awaited, "the other partitions have resumed")
+        return majority[0].ctl_json("cluster", "accept-loss")
+
+    before = outcome_of_waiting_partitions()
+    assert before["complete"] > 0
+    majority.crash()
+    assert outcome_of_waiting_partitions()["complete"] == before["complete"]
 
 
 @pytest.fixture

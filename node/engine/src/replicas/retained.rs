@@ -57,6 +57,9 @@ pub struct SavedReplica {
     /// What the replica is known to have, if it was loaded from the append-only log.
     #[serde(skip)]
     pub log: Option<Continuity>,
+    /// Like `incarnations`, for a replica that was loaded from the append-only log.
+    #[serde(skip)]
+    pub log_incarnations: Vec<Incarnation>,
     /// Whether this node is a last holder of the vacant partition.
     #[serde(skip)]
     pub is_last_holder: bool,
@@ -67,6 +70,11 @@ impl SavedReplica {
     /// ended.
     pub fn is_snapshot(&self) -> bool {
         self.incarnations.is_empty()
+    }
+
+    /// Returns all incarnations that are known to have ended with exactly this replica.
+    pub fn ended_in(&self) -> impl Iterator<Item = Incarnation> {
+        self.incarnations.iter().chain(&self.log_incarnations).copied()
     }
 
     /// Returns a key that sorts the replicas of one partition from the least to the most advanced.
@@ -371,6 +379,21 @@ impl Replicas {
     pub fn set_last_holder(&self, id: PartitionId, is_last_holder: bool) {
         if let Some(retained) = lock(&self.retained).get_mut(&id) {
             retained.saved.is_last_holder = is_last_holder;
+        }
+    }
+
+    /// Records that `incarnations` ended with a replica of the given rank, if the append-only log has yielded that one intact.
+    pub fn set_log_incarnations(
+        &self,
+        id: PartitionId,
+        rank: (u64, Epoch, Sequence),
+        incarnations: Vec<Incarnation>,
+    ) {
+        if let Some(Retained { saved, .. }) = lock(&self.retained).get_mut(&id)
+            && saved.is_from_intact_log()
+            && saved.rank() == rank
+        {
+            saved.log_incarnations = incarnations;
         }
     }
 

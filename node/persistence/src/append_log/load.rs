@@ -1,7 +1,7 @@
 //! Loads an existing log at startup. The node holds its lease meanwhile, and partitions that need the log's data wait.
 
 use super::{
-    POLL_INTERVAL, Shared, failure, owner_name, profiles, registration,
+    POLL_INTERVAL, Shared, closing, failure, owner_name, profiles, registration,
     writer::{RESERVE_BYTES, Writer, wall_ahead_ms},
 };
 use crate::{NodeStorage, saving};
@@ -91,6 +91,7 @@ async fn replay(shared: &Shared) -> Result<Writer, ReadError> {
     }
     let partitions = recovery.replicas.len();
     loader.finish(recovery.replicas);
+    closing::restore(&*shared.data_directory, &serving, &recovery.manifest).await;
     let duration_ms = (shared.clock.mono_us() - started_us) / 1000;
     tracing::info!(partitions, duration_ms, "loaded the append-only log");
     let needed_bytes = 2 * serving.engine.replicas.survey_log().memory_bytes + RESERVE_BYTES;

@@ -10,12 +10,14 @@
 //! | `acknowledge.rs` | delays a replica's acknowledgements until its disk has caught up |
 //! | `superseded.rs` | loads a replica's old keys if its full sync is never completed |
 //! | `profiles.rs` | keeps the keys' access history over a clean restart |
+//! | `closing.rs` | remembers a clean shutdown, in case the next run crashes before its partitions resume |
 //! | `registration.rs` | recognizes a missing or an older log |
 //! | `removal.rs` | deletes the log when it is turned off |
 //!
 //! The log stays open when the node rejoins its cluster. It runs on the data plane, so a slow disk cannot delay lease renewals.
 
 mod acknowledge;
+mod closing;
 mod compaction;
 mod group_commit;
 mod load;

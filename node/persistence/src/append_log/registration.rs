@@ -2,6 +2,7 @@
 //!
 //! The log may be on another disk. These files reveal a log that is missing, and an older copy that has taken its place.
 
+use super::closing;
 use predis_io::{Directory, Pending};
 use predis_log::{LOCATION_FILE, Manifest, Stamp};
 use std::io;
@@ -28,6 +29,7 @@ pub(super) async fn register(data_directory: &dyn Directory, path: String, stamp
 /// Records that the node continues without its log. This works on a full disk.
 pub(super) async fn unregister(data_directory: &dyn Directory) -> io::Result<()> {
     data_directory.remove(LOCATION_FILE).await?;
+    data_directory.remove(closing::FILE).await?;
     data_directory.remove(STAMP_FILE).await
 }
 

@@ -1,6 +1,6 @@
 //! Moves records from the engine's queues to the files, and reports back what is durable.
 
-use super::{Shared, registration};
+use super::{Shared, closing, registration};
 use crate::NodeStorage;
 use predis_engine::{AppendLog, Engine, LogBatch, LogFault, SnapshotStep, WrittenPositions};
 use predis_io::{Directory, WriteError, directory::Capacity};
@@ -184,6 +184,9 @@ impl Writer {
         self.files.close().await?;
         // A failure is harmless, because the data directory's earlier record of this log stays valid.
         let _ = registration::register(&*self.data_directory, self.directory.path_of(""), stamp).await;
+        if let Err(error) = closing::record(&*self.data_directory, serving, stamp).await {
+            tracing::warn!(%error, file = self.data_directory.path_of(closing::FILE), "cannot record the clean shutdown");
+        }
         Ok(())
     }
 
