@@ -9,7 +9,8 @@ use std::{io, path::Path};
 const LOGIN_FILE: &str = ".config/gcloud/application_default_credentials.json";
 
 pub(super) fn builder(url: &BucketUrl, environment: &Environment) -> io::Result<GoogleCloudStorageBuilder> {
-    let mut builder = GoogleCloudStorageBuilder::new().with_retry(retries());
+    // Batches need the JSON API, which many emulators and compatible stores lack.
+    let mut builder = GoogleCloudStorageBuilder::new().with_retry(retries()).with_disable_bulk_delete(true);
     for (key, value) in environment.settings("GOOGLE_")? {
         builder = builder.with_config(key, value);
     }
