@@ -4,11 +4,11 @@ use super::MetaRaft;
 use crate::{
     error::ProposeError,
     state_machine::Published,
-    types::{Proposal, Response, TypeConfig},
+    types::{Proposal, Response},
 };
 use openraft::{
-    LinearizerOption, ReadPolicy,
-    errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError},
+    ReadPolicy,
+    errors::{ClientWriteError, ForwardReason, RaftError},
 };
 use predis_io::disk::MAX_VALUE_BYTES;
 use predis_meta::{MetaCommand, VersionTooOld, decode_command};
@@ -134,7 +134,7 @@ impl MetaRaft {
                 Ok(written) => return Ok(LeaderResult::Done((written.log_id.index, written.data))),
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                     if forward.reason != ForwardReason::LeaseExpired {
-                        return Ok(not_leader(&forward));
+                        return Ok(LeaderResult::NotLeader(forward.leader_id));
                     }
                 }
                 // A deposed leader may already have replicated the entry, so it may still be committed.
@@ -142,7 +142,7 @@ impl MetaRaft {
             }
             // openraft appends nothing unless a majority has replied recently, and one slow sync is enough to prevent that. A round
             // of heartbeats renews the lease. If it fails, the next attempt finds out why, until the caller's timeout.
-            if self.raft.get_read_log_id(self.heartbeat_round()).await.is_err() {
+            if self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.is_err() {
                 tokio::time::sleep(self.timing.heartbeat).await;
             }
         }
@@ -163,40 +163,12 @@ impl MetaRaft {
         };
         Ok(LeaderResult::Done(Proposal { command, ..proposal }))
     }
-
-    /// Returns the options for a read that a new round of heartbeats confirms. The round waits behind the one that is in flight,
-    /// and its replies wait while this member syncs its disk.
-    fn heartbeat_round(&self) -> LinearizerOption {
-        let timeout = 2 * self.append_timeouts.longest(self.timing.reply_timeout) + self.disk_allowance();
-        LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout)
-    }
-
-    /// Returns the index that a linearizable read must see, if a majority confirms that this member is the leader.
-    pub(crate) async fn read_index_locally(&self) -> Result<LeaderResult<u64>, ProposeError> {
-        if self.is_yielding.load(SeqCst) {
-            return Ok(LeaderResult::NotLeader(None));
-        }
-        match self.raft.get_read_log_id(self.heartbeat_round()).await {
-            Ok((read, _)) => Ok(LeaderResult::Done(read.log_id().index)),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                Ok(not_leader(&forward))
-            }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(ProposeError::Unavailable("a majority of the voters does not respond".into()))
-            }
-            Err(error) => Err(ProposeError::Unavailable(error.to_string())),
-        }
-    }
 }
 
 /// Encodes a command in the version that every member can read, according to `published`.
 pub(super) fn encode(command: &MetaCommand, published: &Published) -> Result<String, VersionTooOld> {
     let bytes = command.encode_at(published.state.metadata_version())?;
     Ok(String::from_utf8(bytes).expect("commands are encoded as JSON"))
-}
-
-fn not_leader<T>(forward: &ForwardToLeader<TypeConfig>) -> LeaderResult<T> {
-    LeaderResult::NotLeader(forward.leader_id)
 }
 
 fn leader_from_hint(leader: u64) -> Option<u64> {

@@ -8,6 +8,7 @@ mod elections;
 mod fencing;
 mod leader;
 mod majority;
+mod read_index;
 mod succession;
 mod trace;
 
@@ -23,11 +24,11 @@ use crate::{
     log_store::LogStore,
     options::{Options, Timing},
     state_machine::{Published, StateMachine},
-    transport::{AppendTimeouts, Channels, MAX_MESSAGE_BYTES, Network, Service},
+    transport::{Channels, MAX_MESSAGE_BYTES, Network, Service},
     types::{Metrics, Proposal, Raft, Response},
 };
 use fencing::LeaderContact;
-use openraft::{BasicNode, ChangeMembers, ServerState, rt::WatchReceiver};
+use openraft::{BasicNode, ChangeMembers, Membership, ServerState, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_meta::{Action, MetaCommand, Outcome, Rejected};
 use predis_proto::raft::raft_server::RaftServer;
@@ -71,7 +72,7 @@ pub struct MetaRaft {
     timing: Timing,
     published: watch::Receiver<Published>,
     channels: Arc<Channels>,
-    append_timeouts: Arc<AppendTimeouts>,
+    network: Network,
     seeds: Arc<BTreeMap<u64, String>>,
     discovery_addrs: Arc<[String]>,
     /// The gRPC address that this member advertises.
@@ -105,19 +106,18 @@ impl MetaRaft {
             let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
             let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
             let address_hints = Arc::<AddressHints>::default();
-            let append_timeouts = Arc::<AppendTimeouts>::default();
             let network = Network {
                 me: options.node,
                 cluster: options.cluster,
                 channels: channels.clone(),
                 timing: options.timing,
-                append_timeouts: append_timeouts.clone(),
+                append_timeouts: Arc::default(),
                 published: published.clone(),
                 address_hints: address_hints.clone(),
                 probe: options.probe.clone(),
             };
             let config = Arc::new(options.config()?);
-            let raft = Raft::new(options.node.0, config, network, log.clone(), machine.clone())
+            let raft = Raft::new(options.node.0, config, network.clone(), log.clone(), machine.clone())
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
             if was_leader {
@@ -130,7 +130,7 @@ impl MetaRaft {
                 timing: options.timing,
                 published,
                 channels,
-                append_timeouts,
+                network,
                 seeds: Arc::new(options.seeds),
                 discovery_addrs: options.discovery_addrs.into(),
                 addr: options.addr.into(),
@@ -250,10 +250,7 @@ impl MetaRaft {
 
     /// Returns true if `nodes` are a majority of the voters. During joint consensus, that takes both the old and the new voters.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let mut configs = metrics.membership_config.membership().get_joint_config().iter();
-        configs.all(|voters| 2 * nodes.iter().filter(|node| voters.contains(&node.0)).count() > voters.len())
+        has_quorum(self.raft.metrics().borrow_watched().membership_config.membership(), nodes)
     }
 
     /// Returns true during joint consensus, which needs majorities of both the old and the new voters. Another call of
@@ -477,6 +474,12 @@ impl MetaRaft {
         let seen = published.wait_for(|published| published.index >= index).await;
         seen.map(|published| published.clone()).map_err(|_| ProposeError::Unknown("Raft stopped".into()))
     }
+}
+
+/// Implements [`MetaRaft::is_majority`] for the given membership.
+fn has_quorum(membership: &Membership<u64, BasicNode>, nodes: &BTreeSet<NodeId>) -> bool {
+    let mut configs = membership.get_joint_config().iter();
+    configs.all(|voters| 2 * nodes.iter().filter(|node| voters.contains(&node.0)).count() > voters.len())
 }
 
 fn leadership(metrics: &Metrics) -> Leadership {

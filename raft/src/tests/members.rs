@@ -187,6 +187,23 @@ async fn replies_slower_than_the_heartbeat_interval_still_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn confirming_leadership_does_not_wait_for_a_periodic_heartbeat() {
+    let delay = Duration::from_millis(200);
+    let group = Group::start(3).await;
+    group.wait_until_leader(0).await;
+    group.members[2].shutdown().await;
+    group.network.slow_down(&name(2), delay);
+    group.members[0].channels().forget_all();
+    group.members[0].propose(&set("connected", "yes"), TIMEOUT).await.unwrap();
+    let started = tokio::time::Instant::now();
+    for _ in 0..10 {
+        group.members[0].confirm_leadership().await.unwrap();
+    }
+    let round_trips = started.elapsed().div_duration_f64(delay);
+    assert!(round_trips < 12.0, "{round_trips} round trips");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_outlasts_one_late_round_of_heartbeats() {
     let group = Group::start(3).await;
     group.wait_until_leader(0).await;

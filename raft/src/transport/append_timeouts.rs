@@ -36,12 +36,6 @@ impl AppendTimeouts {
         minimum.max(MAX_APPEND_TIMEOUT.min(2 * slowest))
     }
 
-    /// Returns the longest timeout of any member.
-    pub(crate) fn longest(&self, minimum: Duration) -> Duration {
-        let members: Vec<u64> = self.lock().keys().copied().collect();
-        members.into_iter().map(|member| self.timeout(member, minimum)).fold(minimum, Duration::max)
-    }
-
     /// Records the latency of a reply from `member`.
     pub(super) fn record(&self, member: u64, latency: Duration, now: Instant) {
         let mut members = self.lock();
@@ -70,7 +64,6 @@ mod tests {
         timeouts.record(2, ms(300), started);
         timeouts.record(2, ms(1), started + ms(10));
         assert_eq!((timeout(2), timeout(3)), (ms(600), ms(150)), "each member has its own timeout");
-        assert_eq!(timeouts.longest(ms(150)), ms(600));
         timeouts.record(2, ms(2), started + RETENTION);
         assert_eq!(timeout(2), ms(600));
         timeouts.record(2, ms(2), started + RETENTION + ms(1));

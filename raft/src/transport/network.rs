@@ -62,11 +62,18 @@ pub(crate) struct Link {
     is_behind: bool,
 }
 
+impl Network {
+    /// Returns a link to a member. It opens no connection of its own.
+    pub(crate) fn link(&self, target: u64, node: &BasicNode) -> Link {
+        Link { network: self.clone(), target, addr: node.addr.clone(), is_behind: false }
+    }
+}
+
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link {
-        Link { network: self.clone(), target, addr: node.addr.clone(), is_behind: false }
+        self.link(target, node)
     }
 }
 
@@ -116,6 +123,13 @@ fn without_earlier_terms(
 }
 
 impl Link {
+    /// Sends a heartbeat that says nothing about the log. Returns true if the target replies that it accepts the leader of `vote`.
+    pub(crate) async fn accepts_leader(&self, vote: Vote) -> bool {
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        matches!(self.append(&request, self.network.timing.reply_timeout).await, Ok(Ok(_)))
+    }
+
     fn addr(&self) -> String {
         let published = self.network.published.borrow();
         let committed = published.addresses.get(&self.target);
