@@ -56,8 +56,8 @@ const RELEASE_STEP_BYTES: usize = 2 << 20;
 const MIN_RELEASE_BYTES: usize = 1 << 20;
 const RELEASE_SHARE: usize = 8;
 
-/// The start of mimalloc's first arena, which holds the small objects of an empty node.
-const SPARSE_BYTES: usize = 32 << 20;
+/// The start of mimalloc's first arena, in which a small node has all its small objects.
+const SPARSE_BYTES: usize = 384 << 20;
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 const MADV_DONTNEED: c_int = 4;
