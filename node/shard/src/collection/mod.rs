@@ -225,7 +225,11 @@ mod tests {
                 .map(|(name, score)| (name.as_bytes(), (score[7] % 2 == 0).then_some(&b"changed!"[..])));
             let changes = packed::pack(changes);
             for _ in 0..2 {
-                assert!(Fields::Table(&built).iter().eq(Fields::Table(&edited).iter()), "{count} members");
+                let [left, right] = [&built, &edited].map(Fields::Table);
+                assert!(left.range(0..usize::MAX).eq(right.range(0..usize::MAX)), "{count} members");
+                assert!(
+                    members.iter().all(|(name, _)| built.get(name.as_bytes()) == edited.get(name.as_bytes()))
+                );
                 assert_eq!(built.cost(), edited.cost());
                 assert_eq!(built.put_all(Unpack(&changes)), edited.put_all(Unpack(&changes)));
             }

@@ -147,7 +147,6 @@ impl Table {
             }
             table.account(field, None);
         }
-        // The members of a copy are in order already, which the sort detects in one pass.
         scores.sort_unstable_by(|left, right| Target::new(Order::Score, *right).position_of(*left));
         table.tree = Tree::from_sorted(&scores, Order::Score);
         Some(table)

@@ -6,7 +6,7 @@ use super::{
     identity::{Connection, Credentials, Identity, Role, Verdict, Verifier},
     sessions::Refusal,
 };
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use futures_util::future::join_all;
 use predis_types::{Secret, lock};
 use std::{
@@ -73,7 +73,7 @@ fn access() -> Access {
 }
 
 fn header(name: &str, value: &str) -> HeaderMap {
-    [(name.parse().unwrap(), value.parse().unwrap())].into_iter().collect()
+    [(name.parse().unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap())].into_iter().collect()
 }
 
 fn bearer(token: &str) -> HeaderMap {
