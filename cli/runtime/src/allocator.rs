@@ -10,8 +10,8 @@ use crate::overhead::OverheadMeter;
 use burst::Burst;
 use heap::{Heap, Owners};
 use libmimalloc_sys::{
-    mi_collect, mi_heap_delete, mi_heap_get_theap, mi_heap_new, mi_option_arena_purge_min_size,
-    mi_option_arena_purge_mult, mi_option_purge_delay, mi_option_set_default, mi_theap_set_default,
+    mi_collect, mi_option_get, mi_option_max_segment_reclaim, mi_option_set, mi_option_set_default,
+    mi_option_t,
 };
 use predis_io::Pending;
 use predis_status::Status;
@@ -58,25 +58,25 @@ const HUGE_FROM_BYTES: u64 = 1 << 20;
 /// With a smaller budget, those unused MiB matter more than the speed.
 const HUGE_FROM_BUDGET_BYTES: u64 = 128 << 20;
 
-/// How long mimalloc keeps free pages before it returns them to the system. With a short delay, nearly every value above
+/// How long mimalloc keeps free pages before it returns them to the system. With its default of 10 ms, nearly every value above
 /// 16 MiB is received into fresh pages, and clearing those costs as much as receiving the value.
 const PURGE_DELAY_MS: c_long = 1000;
 
 /// The same delay for a process that handles no large values.
 const SHORT_PURGE_DELAY_MS: c_long = 10;
 
-/// The smallest free range that mimalloc returns to the system, in KiB. By default, it returns only whole huge pages.
-const MIN_PURGE_KIB: c_long = 64;
+/// The numbers of two options in `mimalloc.h`, for which its Rust bindings have no names.
+const OPTION_PURGE_DELAY: mi_option_t = 15;
+const OPTION_ARENA_PURGE_MULTIPLIER: mi_option_t = 24;
 
 /// Configures mimalloc. Call it on the main thread, before that allocates much or starts other threads.
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
 pub fn configure() {
-    heap::deny_huge_pages_to_first_objects();
-    // SAFETY: no other thread reads the options yet, and the allocator works with any value of these.
+    heap::deny_huge_pages_to_first_segments();
+    // SAFETY: no other thread reads the options yet, and the allocator works with any value of these two.
     unsafe {
-        mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
-        mi_option_set_default(mi_option_arena_purge_mult, 1);
-        mi_option_set_default(mi_option_arena_purge_min_size, MIN_PURGE_KIB);
+        mi_option_set_default(OPTION_PURGE_DELAY, PURGE_DELAY_MS);
+        mi_option_set_default(OPTION_ARENA_PURGE_MULTIPLIER, 1);
     }
 }
 
@@ -86,7 +86,7 @@ pub fn configure() {
 pub fn minimize_resident_memory() {
     begin_small();
     // SAFETY: no other thread reads the option yet, and the allocator works with any value of it.
-    unsafe { mi_option_set_default(mi_option_purge_delay, SHORT_PURGE_DELAY_MS) }
+    unsafe { mi_option_set_default(OPTION_PURGE_DELAY, SHORT_PURGE_DELAY_MS) }
 }
 
 /// Has the system give no huge pages, unless another node of the process has done so; whether it would have given some.
@@ -173,15 +173,15 @@ async fn defragment(status: &Status) {
         // Several nodes may be in one process, which has one allocator.
         static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
         let _alone = lock(&ONE_AT_A_TIME);
-        with_fresh_pages(|| {
-            for pass in 0..PASSES {
-                shards.memory.defragment(&|address| address / RANGE_BYTES % PASSES == pass);
-                collect();
-                if passed.blocking_send(()).is_err() {
-                    return;
-                }
+        // The pages of a thread that has ended are as empty as the others, and would be taken over.
+        let _fresh = OwnPagesOnly::begin();
+        for pass in 0..PASSES {
+            shards.memory.defragment(&|address| address / RANGE_BYTES % PASSES == pass);
+            collect();
+            if passed.blocking_send(()).is_err() {
+                return;
             }
-        });
+        }
     };
     if let Err(error) = std::thread::Builder::new().name("defragment".to_owned()).spawn(copy) {
         tracing::warn!(%error, "cannot start the memory defragmentation thread");
@@ -222,21 +222,26 @@ pub(crate) fn collect_if_asked() {
     }
 }
 
-/// Runs `work`, whose allocations go to new pages. Otherwise this thread would take over the half-empty pages of other threads.
+/// While it lives no thread takes over the pages of threads that have ended; has the option's value before.
+struct OwnPagesOnly(c_long);
+
 #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
-fn with_fresh_pages(work: impl FnOnce()) {
-    // SAFETY: it takes no argument. Without memory it returns null, which is handled.
-    let heap = unsafe { mi_heap_new() };
-    if heap.is_null() {
-        return;
+impl OwnPagesOnly {
+    fn begin() -> OwnPagesOnly {
+        // SAFETY: an option is a word, and the allocator works with either value of this one.
+        unsafe {
+            let before = mi_option_get(mi_option_max_segment_reclaim);
+            mi_option_set(mi_option_max_segment_reclaim, 0);
+            OwnPagesOnly(before)
+        }
     }
-    // SAFETY: the heap is live, and only this thread uses its thread-local part.
-    let previous = unsafe { mi_theap_set_default(mi_heap_get_theap(heap)) };
-    work();
-    // SAFETY: `previous` belongs to this thread. Deleting a heap frees nothing: its live blocks move to the main heap.
-    unsafe {
-        mi_theap_set_default(previous);
-        mi_heap_delete(heap);
+}
+
+#[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+impl Drop for OwnPagesOnly {
+    fn drop(&mut self) {
+        // SAFETY: as above.
+        unsafe { mi_option_set(mi_option_max_segment_reclaim, self.0) }
     }
 }
 
@@ -251,11 +256,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn allocations_on_fresh_pages_outlive_their_heap() {
-        let mut values = Vec::new();
-        with_fresh_pages(|| values = (0..10_000).map(Box::new).collect());
-        collect();
-        let sum = std::thread::spawn(|| values.into_iter().map(|value: Box<u64>| *value).sum::<u64>());
-        assert_eq!(sum.join().unwrap(), (0..10_000).sum::<u64>());
+    #[allow(unsafe_code, reason = "the allocator has no safe function for it")]
+    fn the_purge_options_have_their_documented_defaults() {
+        // No neighbouring option has the default 10, so this fails if an update of mimalloc renumbers them.
+        for option in [OPTION_PURGE_DELAY, OPTION_ARENA_PURGE_MULTIPLIER] {
+            // SAFETY: it only reads a word.
+            assert_eq!(unsafe { mi_option_get(option) }, 10, "option {option}");
+        }
     }
 }

@@ -27,9 +27,9 @@ use std::alloc::System as Fallback;
 use super::free_list::FreeList;
 
 /// The sizes that are packed, and the unit to which they are rounded. `node/shard/src/cost.rs` charges values accordingly.
-/// Above the maximum, mimalloc gives an allocation pages of its own, which any thread can return to the system.
+/// Above the maximum, mimalloc gives an allocation a segment of its own, whose pages any thread can return to the system.
 const MIN_BYTES: usize = 3 * 1024 + 513;
-const MAX_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = SEGMENT_BYTES / 2;
 const UNIT_BYTES: usize = 64;
 
 /// An allocation above this size is *large*: clearing or copying it is worth avoiding.
@@ -56,9 +56,11 @@ const RELEASE_STEP_BYTES: usize = 2 << 20;
 const MIN_RELEASE_BYTES: usize = 1 << 20;
 const RELEASE_SHARE: usize = 8;
 
-/// The start of mimalloc's first arena, in which a small node has all its small objects.
-const SPARSE_BYTES: usize = 384 << 20;
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// mimalloc gives each thread an aligned segment of this size, one after the other.
+const SEGMENT_BYTES: usize = 32 << 20;
+
+/// About this many threads run on a small machine.
+const SPARSE_SEGMENTS: usize = 12;
 
 const MADV_DONTNEED: c_int = 4;
 const MADV_HUGEPAGE: c_int = 14;
@@ -83,14 +85,14 @@ fn annotate(address: usize, used_bytes: usize, size_bytes: usize) {
 #[cfg(not(feature = "asan"))]
 fn annotate(_address: usize, _used_bytes: usize, _size_bytes: usize) {}
 
-/// Denies huge pages to the start of mimalloc's first arena. Call it on the main thread, before that allocates much.
+/// Denies huge pages to mimalloc's first segments. Call it on the main thread, before that allocates much.
 ///
-/// Each thread has a page there for each size that it uses, with few objects in it, so huge pages would be mostly empty.
-pub(super) fn deny_huge_pages_to_first_objects() {
+/// Each of those segments holds the few small objects of one thread, so huge pages would be mostly empty.
+pub(super) fn deny_huge_pages_to_first_segments() {
     let mut probe = Box::new(0u8);
-    let first = ptr::from_mut(&mut *probe).map_addr(|address| address - address % HUGE_PAGE_BYTES);
+    let first = ptr::from_mut(&mut *probe).map_addr(|address| address - address % SEGMENT_BYTES);
     // SAFETY: this advice changes no contents, whatever is mapped in the range.
-    unsafe { madvise(first.cast(), SPARSE_BYTES, MADV_NOHUGEPAGE) };
+    unsafe { madvise(first.cast(), SPARSE_SEGMENTS * SEGMENT_BYTES, MADV_NOHUGEPAGE) };
 }
 
 /// What a stripe's lock protects.
