@@ -140,6 +140,8 @@ def test_a_year_in_the_life(release, bucket, old_predis, tmp_path):
     new.wait()
     expires_at = ssl.cert_time_to_seconds(served_certificate(new)["notAfter"])
     pods = {pod["metadata"]["uid"] for pod in new.get("pods", "--selector=app.kubernetes.io/name=predis")}
+    # A restore is rejected while a backup runs, and the schedule takes its first one at once.
+    until("a backup is complete", lambda: run_in_pod(new, "predis-backup", "ctl", "backup", "verify", f"{bucket}/new"))
     run_in_pod(new, "predis-backup", "ctl", "backup", "restore", f"--from={bucket}/old", "--other-cluster")
     with Writer(new.client) as writer:
         time.sleep(max(0, expires_at + 15 - time.time()))
