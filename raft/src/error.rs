@@ -32,8 +32,8 @@ pub enum StartError {
     Raft(String),
 }
 
-impl From<Fatal> for StartError {
-    fn from(error: Fatal) -> StartError {
+impl StartError {
+    pub(crate) fn raft(error: impl std::error::Error) -> StartError {
         StartError::Raft(error.to_string())
     }
 }

@@ -28,6 +28,6 @@ pub fn last_known_state(disk: &Arc<dyn Disk>) -> io::Result<ClusterState> {
 fn replay(disk: &Arc<dyn Disk>) -> io::Result<Applied> {
     let probe = Arc::new(NoProbe);
     let machine = StateMachine::open(NodeId(0), disk.clone(), probe.clone())?;
-    let log = LogStore::new(NodeId(0), disk.clone(), probe);
+    let log = LogStore::new(disk.clone(), probe);
     machine.preview(|from| log.entries(from, u64::MAX))
 }

@@ -22,7 +22,6 @@ use predis_io::{
     disk::{Change, Space},
 };
 use predis_types::{
-    NodeId,
     planted::{self, Bug},
     probe::{Event, Probe},
 };
@@ -48,7 +47,6 @@ const PURGED: &[u8] = b"purged";
 pub struct LogStore {
     disk: Arc<dyn Disk>,
     probe: Arc<dyn Probe>,
-    me: NodeId,
     sync_timer: Arc<SyncTimer>,
     /// The status of the snapshot file, which a purge waits for. With `None`, a purge does not wait.
     snapshot: Option<watch::Receiver<SnapshotStatus>>,
@@ -71,9 +69,9 @@ fn index_of(key: &[u8]) -> io::Result<u64> {
 }
 
 impl LogStore {
-    /// Creates the log store of member `me` on `disk`.
-    pub fn new(me: NodeId, disk: Arc<dyn Disk>, probe: Arc<dyn Probe>) -> LogStore {
-        LogStore { disk, probe, me, sync_timer: Arc::new(SyncTimer::new()), snapshot: None }
+    /// Creates a log store on `disk`.
+    pub fn new(disk: Arc<dyn Disk>, probe: Arc<dyn Probe>) -> LogStore {
+        LogStore { disk, probe, sync_timer: Arc::new(SyncTimer::new()), snapshot: None }
     }
 
     /// Makes each purge wait until the snapshot that replaces its entries is on disk.
@@ -82,8 +80,8 @@ impl LogStore {
         LogStore { snapshot: Some(snapshot), ..self }
     }
 
-    /// Reads the vote at startup. Returns true if it shows that this member was the leader when it last ran.
-    pub fn was_leader(&self) -> io::Result<bool> {
+    /// Returns the vote with which this member starts, and reports it to the probe.
+    pub(crate) fn recover_vote(&self) -> io::Result<Vote> {
         let vote = self.load(VOTE)?.unwrap_or_else(|| Vote::new(0, 0));
         let leader = vote.leader_id();
         self.probe.event(Event::VoteLoaded {
@@ -91,7 +89,7 @@ impl LogStore {
             candidate: leader.node_id,
             committed: vote.is_committed(),
         });
-        Ok(vote.is_committed() && leader.node_id == self.me.0)
+        Ok(vote)
     }
 
     /// Durably stores the identifier of the latest majority recovery that this member has joined.
@@ -331,7 +329,7 @@ mod tests {
     }
 
     async fn log_of(indexes: impl Iterator<Item = u64>, bytes: usize) -> LogStore {
-        let log = LogStore::new(NodeId(1), Arc::new(MemoryDisk::new()), Arc::new(NoProbe));
+        let log = LogStore::new(Arc::new(MemoryDisk::new()), Arc::new(NoProbe));
         let payload = || {
             let proposal = crate::types::Proposal { command: "x".repeat(bytes), term: None };
             EntryPayload::Normal(proposal)

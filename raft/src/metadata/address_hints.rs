@@ -83,8 +83,9 @@ impl MetaRaft {
     fn candidate_addresses(&self) -> BTreeSet<String> {
         let published = self.published();
         let members = self.seeds.keys().chain(published.addresses.keys());
-        let announced =
-            members.clone().filter_map(|node| self.address_hints.get(*node, published.addresses.get(node)));
+        let announced = members
+            .clone()
+            .filter_map(|node| self.network.address_hints.get(*node, published.addresses.get(node)));
         let committed =
             members.filter_map(|node| published.addresses.get(node).or(self.seeds.get(node)).cloned());
         let mut addresses: BTreeSet<String> =
@@ -95,10 +96,11 @@ impl MetaRaft {
 
     /// Exchanges addresses with the member at `addr`. Returns the addresses that other members have announced to it.
     async fn announce_to(&self, addr: &str, timeout: Duration) -> Vec<String> {
-        let cluster = self.cluster.to_string();
-        let node = self.node.0;
+        let cluster = self.network.cluster.to_string();
+        let node = self.node().0;
         let request = KnockRequest { cluster, node, addr: self.addr.to_string() };
         let call = self
+            .network
             .channels
             .call(addr, timeout, |channel| async move { RaftClient::new(channel).knock(request).await });
         // Errors can be ignored. The only useful one says that a recovery excluded this member, and `Channels` records that.
@@ -113,8 +115,8 @@ impl MetaRaft {
         let published = self.published();
         let committed = published.addresses.get(&node);
         let is_member = committed.is_some() || self.seeds.contains_key(&node);
-        if is_member && node != self.node.0 && addr.len() <= MAX_ADDR_BYTES {
-            self.address_hints.record(node, addr, committed);
+        if is_member && node != self.node().0 && addr.len() <= MAX_ADDR_BYTES {
+            self.network.address_hints.record(node, addr, committed);
         }
     }
 
@@ -122,9 +124,10 @@ impl MetaRaft {
     pub(crate) fn handle_announcement(&self, KnockRequest { node, addr, .. }: KnockRequest) -> KnockReply {
         self.record_address(node, addr);
         let published = self.published();
-        let announced = |(node, committed): (&u64, &String)| self.address_hints.get(*node, Some(committed));
+        let announced =
+            |(node, committed): (&u64, &String)| self.network.address_hints.get(*node, Some(committed));
         KnockReply {
-            node: self.node.0,
+            node: self.node().0,
             addr: self.addr.to_string(),
             others: published.addresses.iter().filter_map(announced).collect(),
         }

@@ -6,12 +6,11 @@
 //!   So each member extends its timeouts by the latency of its own disk. That also lets the members with fast disks win.
 //! - **Backoff.** The timeout doubles with each campaign that elects no leader.
 
-use super::MetaRaft;
+use super::{MetaRaft, quorum};
 use crate::{
     transport::{CallError, decode, encode},
     types::{LogId, Metrics},
 };
-use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::{Instant as _, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_proto::raft::{PreVoteRequest, raft_client::RaftClient};
@@ -19,7 +18,7 @@ use predis_types::{
     NodeId, Rng, SplitMix64,
     planted::{self, Bug},
 };
-use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst, time::Duration};
+use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 use tokio::time::{Instant, sleep_until};
 
 /// How often the election timeout can double.
@@ -41,9 +40,11 @@ impl MetaRaft {
                     campaigns = 0;
                 }
                 let may_campaign =
-                    !metrics.state.is_leader() && voters.len() > 1 && voters.contains(&self.node.0);
-                let spread_us = (self.timing.election_max - self.timing.election_min).as_micros() as u64;
-                let timeout = self.timing.election_min + Duration::from_micros(rng.below(spread_us + 1));
+                    !metrics.state.is_leader() && voters.len() > 1 && voters.contains(&self.node().0);
+                let spread_us =
+                    (self.network.timing.election_max - self.network.timing.election_min).as_micros() as u64;
+                let timeout =
+                    self.network.timing.election_min + Duration::from_micros(rng.below(spread_us + 1));
                 // The metrics also change with each heartbeat, which must not restart the wait.
                 let changed = server.wait_until(|now| {
                     (now.vote, now.state, &now.membership_config)
@@ -70,49 +71,41 @@ impl MetaRaft {
         loop {
             sleep_until(wake_at).await;
             // This process was paused, so the leader's heartbeats may be waiting in its sockets.
-            if wake_at.elapsed() > self.timing.election_min {
-                tokio::time::sleep(self.timing.election_min).await;
+            if wake_at.elapsed() > self.network.timing.election_min {
+                tokio::time::sleep(self.network.timing.election_min).await;
             }
             if due() <= Instant::now() && self.wins_pre_vote().await && due() <= Instant::now() {
                 return;
             }
-            wake_at = due().max(Instant::now() + self.timing.heartbeat);
+            wake_at = due().max(Instant::now() + self.network.timing.heartbeat);
         }
     }
 
     /// Returns the time until which the silence of a leader, or of a candidate that this member has voted for, means nothing.
     fn leader_expected_until(&self) -> Instant {
         // openraft denies votes for `election_max` after a heartbeat.
-        let loyal_until = self.last_leader_contact() + self.timing.election_max;
+        let loyal_until = self.last_leader_contact() + self.network.timing.election_max;
         let syncs = self.log.sync_timer();
         loyal_until.max(syncs.last_activity()) + syncs.allowance()
     }
 
     /// Returns true as soon as a majority agrees.
     async fn wins_pre_vote(&self) -> bool {
-        let (mut others, _) = self.members();
-        if !others.remove(&self.node) {
-            return false;
-        }
-        let mut replies: FuturesUnordered<_> = others
-            .into_iter()
-            .map(|node| async move { self.request_pre_vote(node).await.then_some(node) })
-            .collect();
-        let mut granted = BTreeSet::from([self.node]);
-        while !self.is_majority(&granted) {
-            let Some(reply) = replies.next().await else { return false };
-            granted.extend(reply);
-        }
-        true
+        let stored = self.raft.metrics().borrow_watched().membership_config.clone();
+        stored.voter_ids().any(|voter| voter == self.node().0)
+            && quorum::agrees(stored.membership(), self.node(), |node, _| self.request_pre_vote(node)).await
     }
 
     async fn request_pre_vote(&self, node: NodeId) -> bool {
         let Some(addr) = self.address(node) else { return false };
         let last_log_id = self.log.last_log_id().ok().and_then(|id| encode(&id).ok()).unwrap_or_default();
-        let request =
-            PreVoteRequest { cluster: self.cluster.to_string(), to: node.0, last_log_id: last_log_id.into() };
+        let request = PreVoteRequest {
+            cluster: self.network.cluster.to_string(),
+            to: node.0,
+            last_log_id: last_log_id.into(),
+        };
         let call = |channel| async move { RaftClient::new(channel).pre_vote(request).await };
-        match self.channels.call(&addr, self.timing.election_max, call).await {
+        match self.network.channels.call(&addr, self.network.timing.election_max, call).await {
             Ok(reply) => reply.is_granted,
             // A member of an older release decides in the election itself.
             Err(CallError::Failed { status, .. }) => status.code() == tonic::Code::Unimplemented,
@@ -134,7 +127,7 @@ impl MetaRaft {
     /// Returns true if this member leads, and a majority has acknowledged that within the last election timeout.
     pub fn has_majority(&self) -> bool {
         since_quorum_ack(&self.raft.metrics().borrow_watched())
-            .is_some_and(|since| since < self.timing.election_max)
+            .is_some_and(|since| since < self.network.timing.election_max)
     }
 }
 

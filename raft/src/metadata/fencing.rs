@@ -45,7 +45,7 @@ impl MetaRaft {
     /// Returns true if this member has applied the log entry that records its latest majority recovery, or has never joined one.
     pub(super) fn is_generation_committed(&self) -> bool {
         let own = self.fence.own();
-        let published = self.published.borrow();
+        let published = self.network.published.borrow();
         own.is_first() || published.state.config().get(GENERATION) == Some(&own.to_string())
     }
 

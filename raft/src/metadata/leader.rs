@@ -47,10 +47,10 @@ impl MetaRaft {
         for _ in 0..MAX_HOPS {
             let addr = self.leader_address(leader)?;
             let request = ProposeRequest {
-                cluster: self.cluster.to_string(),
+                cluster: self.network.cluster.to_string(),
                 command: proposal.command.clone().into(),
             };
-            let call = self.channels.call(&addr, timeout, |channel| async move {
+            let call = self.network.channels.call(&addr, timeout, |channel| async move {
                 RaftClient::new(channel).propose(request).await
             });
             let reply = call.await.map_err(|error| ProposeError::from_call(&error))?;
@@ -73,7 +73,7 @@ impl MetaRaft {
         for _ in 0..READ_RETRIES {
             let started = Instant::now();
             let result = self.read_index_or_forward(timeout).await;
-            if result.is_ok() || started.elapsed() < self.timing.reply_timeout {
+            if result.is_ok() || started.elapsed() < self.network.timing.reply_timeout {
                 return result;
             }
         }
@@ -87,8 +87,8 @@ impl MetaRaft {
         };
         for _ in 0..MAX_HOPS {
             let addr = self.leader_address(leader)?;
-            let request = ReadIndexRequest { cluster: self.cluster.to_string() };
-            let call = self.channels.call(&addr, timeout, |channel| async move {
+            let request = ReadIndexRequest { cluster: self.network.cluster.to_string() };
+            let call = self.network.channels.call(&addr, timeout, |channel| async move {
                 RaftClient::new(channel).read_index(request).await
             });
             let reply = call.await.map_err(|error| ProposeError::Unavailable(error.to_string()))?;
@@ -105,7 +105,7 @@ impl MetaRaft {
         let Some(leader) = leader.map(NodeId) else {
             return Err(ProposeError::Unavailable("no leader is known".into()));
         };
-        if leader == self.node {
+        if leader == self.node() {
             return Err(ProposeError::Unavailable("this member just lost its leadership".into()));
         }
         self.address(leader)
@@ -132,18 +132,19 @@ impl MetaRaft {
         while !self.is_yielding.load(SeqCst) {
             match self.raft.client_write(proposal.clone()).await {
                 Ok(written) => return Ok(LeaderResult::Done((written.log_id.index, written.data))),
+                // openraft returns this error only before it appends the entry.
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                     if forward.reason != ForwardReason::LeaseExpired {
                         return Ok(LeaderResult::NotLeader(forward.leader_id));
                     }
                 }
-                // A deposed leader may already have replicated the entry, so it may still be committed.
+                // After `LogEntryDiscarded`, another leader may have the entry and still commit it.
                 Err(error) => return Err(ProposeError::Unknown(error.to_string())),
             }
             // openraft appends nothing unless a majority has replied recently, and one slow sync is enough to prevent that. A round
             // of heartbeats renews the lease. If it fails, the next attempt finds out why, until the caller's timeout.
             if self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.is_err() {
-                tokio::time::sleep(self.timing.heartbeat).await;
+                tokio::time::sleep(self.network.timing.heartbeat).await;
             }
         }
         Ok(LeaderResult::NotLeader(None))

@@ -8,6 +8,7 @@ mod elections;
 mod fencing;
 mod leader;
 mod majority;
+mod quorum;
 mod read_index;
 mod succession;
 mod trace;
@@ -22,18 +23,18 @@ use crate::{
     error::{ProposeError, StartError},
     generation::{Fence, Generation},
     log_store::LogStore,
-    options::{Options, Timing},
+    options::Options,
     state_machine::{Published, StateMachine},
     transport::{Channels, MAX_MESSAGE_BYTES, Network, Service},
     types::{Metrics, Proposal, Raft, Response},
 };
 use fencing::LeaderContact;
-use openraft::{BasicNode, ChangeMembers, Membership, ServerState, rt::WatchReceiver};
+use openraft::{BasicNode, ChangeMembers, ServerState, rt::WatchReceiver};
 use predis_io::Pending;
 use predis_meta::{Action, MetaCommand, Outcome, Rejected};
 use predis_proto::raft::raft_server::RaftServer;
 use predis_types::{
-    ClusterId, NodeId,
+    NodeId,
     planted::{self, Bug},
 };
 use std::{
@@ -67,17 +68,12 @@ pub struct Leadership {
 #[derive(Clone)]
 pub struct MetaRaft {
     raft: Raft,
-    node: NodeId,
-    cluster: ClusterId,
-    timing: Timing,
-    published: watch::Receiver<Published>,
-    channels: Arc<Channels>,
+    /// This member's identity and timeouts, and its connections to the others.
     network: Network,
     seeds: Arc<BTreeMap<u64, String>>,
     discovery_addrs: Arc<[String]>,
     /// The gRPC address that this member advertises.
     addr: Arc<str>,
-    address_hints: Arc<AddressHints>,
     /// Whether this member is giving up its leadership, and therefore rejects proposals and ReadIndex requests.
     is_yielding: Arc<AtomicBool>,
     fence: Arc<Fence>,
@@ -98,43 +94,34 @@ impl MetaRaft {
     pub fn start(options: Options) -> Pending<'static, Result<MetaRaft, StartError>> {
         Box::pin(async move {
             let machine = StateMachine::open(options.node, options.disk.clone(), options.probe.clone())?;
-            let log = LogStore::new(options.node, options.disk.clone(), options.probe.clone());
+            let log = LogStore::new(options.disk.clone(), options.probe.clone());
             let log = log.purge_after_snapshot(machine.saved());
-            let was_leader = log.was_leader()?;
+            let vote = log.recover_vote()?;
             let fence = Arc::new(Fence::new(Generation::load(options.disk.as_ref())?));
-            let published = machine.watch();
             let channels = Channels::new(options.connector.clone()).connect_within(options.timing.connect);
-            let channels = Arc::new(channels.fenced(fence.clone()).on_current_runtime());
-            let address_hints = Arc::<AddressHints>::default();
             let network = Network {
                 me: options.node,
                 cluster: options.cluster,
-                channels: channels.clone(),
+                channels: Arc::new(channels.fenced(fence.clone()).on_current_runtime()),
                 timing: options.timing,
                 append_timeouts: Arc::default(),
-                published: published.clone(),
-                address_hints: address_hints.clone(),
+                published: machine.watch(),
+                address_hints: Arc::default(),
                 probe: options.probe.clone(),
             };
             let config = Arc::new(options.config()?);
             let raft = Raft::new(options.node.0, config, network.clone(), log.clone(), machine.clone())
                 .await
-                .map_err(|error| StartError::Raft(error.to_string()))?;
-            if was_leader {
-                succession::campaign_after_restart(&raft).await?;
+                .map_err(StartError::raft)?;
+            if vote.is_committed() && vote.leader_id().node_id == options.node.0 {
+                succession::campaign_after_restart(&raft).await.map_err(StartError::raft)?;
             }
             Ok(MetaRaft {
                 raft,
-                node: options.node,
-                cluster: options.cluster,
-                timing: options.timing,
-                published,
-                channels,
                 network,
                 seeds: Arc::new(options.seeds),
                 discovery_addrs: options.discovery_addrs.into(),
                 addr: options.addr.into(),
-                address_hints,
                 is_yielding: Arc::default(),
                 fence,
                 disk: options.disk,
@@ -155,7 +142,7 @@ impl MetaRaft {
             if self.raft.is_initialized().await.map_err(ProposeError::from_fatal)? {
                 return Ok(());
             }
-            let members = BTreeMap::from([(self.node.0, BasicNode::new(grpc_addr))]);
+            let members = BTreeMap::from([(self.node().0, BasicNode::new(grpc_addr))]);
             self.raft.initialize(members).await.map_err(|error| ProposeError::Unavailable(error.to_string()))
         })
     }
@@ -165,8 +152,8 @@ impl MetaRaft {
         let service = Service {
             raft: self.raft.clone(),
             metadata: self.clone(),
-            cluster: self.cluster.to_string(),
-            node: self.node.0,
+            cluster: self.network.cluster.to_string(),
+            node: self.node().0,
         };
         RaftServer::new(service)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -175,7 +162,7 @@ impl MetaRaft {
 
     /// Returns this member's id.
     pub fn node(&self) -> NodeId {
-        self.node
+        self.network.me
     }
 
     /// Returns the disk on which this member stores its state.
@@ -191,17 +178,17 @@ impl MetaRaft {
 
     /// Returns the metadata that this member has applied, which may lag behind the leader's.
     pub fn published(&self) -> Published {
-        self.published.borrow().clone()
+        self.network.published.borrow().clone()
     }
 
     /// Subscribes to the metadata that this member applies.
     pub fn watch(&self) -> watch::Receiver<Published> {
-        self.published.clone()
+        self.network.published.clone()
     }
 
     /// Returns the channels to the other members, which other services on the same port may share.
     pub fn channels(&self) -> &Arc<Channels> {
-        &self.channels
+        &self.network.channels
     }
 
     /// Returns the current leader and term, as this member sees them.
@@ -227,8 +214,8 @@ impl MetaRaft {
 
     /// Returns a member's gRPC address: the one that it announced, else the committed one, else the one given at startup.
     pub fn address(&self, node: NodeId) -> Option<String> {
-        let known = self.published.borrow().addresses.get(&node.0).cloned();
-        let announced = self.address_hints.get(node.0, known.as_ref());
+        let known = self.network.published.borrow().addresses.get(&node.0).cloned();
+        let announced = self.network.address_hints.get(node.0, known.as_ref());
         announced.or(known).or_else(|| self.seeds.get(&node.0).cloned())
     }
 
@@ -250,7 +237,7 @@ impl MetaRaft {
 
     /// Returns true if `nodes` are a majority of the voters. During joint consensus, that takes both the old and the new voters.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
-        has_quorum(self.raft.metrics().borrow_watched().membership_config.membership(), nodes)
+        quorum::is_majority(self.raft.metrics().borrow_watched().membership_config.membership(), nodes)
     }
 
     /// Returns true during joint consensus, which needs majorities of both the old and the new voters. Another call of
@@ -279,7 +266,7 @@ impl MetaRaft {
             // only for the node's own commands, which it proposes again after a restart.
             let disk_error = || {
                 let error = self.disk.error().filter(|_| !command.is_from_node())?;
-                Some(format!("node {} cannot store the cluster metadata: {error}", self.node))
+                Some(format!("node {} cannot store the cluster metadata: {error}", self.node()))
             };
             if let Some(error) = disk_error() {
                 return Err(ProposeError::Unavailable(error));
@@ -332,7 +319,7 @@ impl MetaRaft {
         index: u64,
         response: Response,
     ) -> Result<CommittedCommand, ProposeError> {
-        let removed = Response::Applied(Err(Rejected::UnknownNode { node: self.node }));
+        let removed = Response::Applied(Err(Rejected::UnknownNode { node: self.node() }));
         if response != removed {
             self.wait_applied(index).await?;
         }
@@ -378,7 +365,7 @@ impl MetaRaft {
                     return result;
                 }
                 // A new leader may reject reads at first, and no change of leadership tells when it is ready.
-                let retry_at = Instant::now() + self.timing.election_max / 2;
+                let retry_at = Instant::now() + self.network.timing.election_max / 2;
                 let _ = tokio::time::timeout_at(retry_at.min(deadline), self.leadership_changed(seen)).await;
                 // Whole milliseconds keep the error message readable.
                 remaining =
@@ -470,16 +457,10 @@ impl MetaRaft {
 
     /// Waits until this member has applied the log up to `index`.
     async fn wait_applied(&self, index: u64) -> Result<Published, ProposeError> {
-        let mut published = self.published.clone();
+        let mut published = self.network.published.clone();
         let seen = published.wait_for(|published| published.index >= index).await;
         seen.map(|published| published.clone()).map_err(|_| ProposeError::Unknown("Raft stopped".into()))
     }
-}
-
-/// Implements [`MetaRaft::is_majority`] for the given membership.
-fn has_quorum(membership: &Membership<u64, BasicNode>, nodes: &BTreeSet<NodeId>) -> bool {
-    let mut configs = membership.get_joint_config().iter();
-    configs.all(|voters| 2 * nodes.iter().filter(|node| voters.contains(&node.0)).count() > voters.len())
 }
 
 fn leadership(metrics: &Metrics) -> Leadership {

@@ -3,11 +3,12 @@
 //! openraft has one heartbeat in flight to each member, so its own round would first wait for the periodic one. Between regions
 //! that doubles the time of every lease renewal. This round sends its heartbeats at once.
 
-use super::{LeaderResult, MetaRaft, has_quorum};
+use super::{LeaderResult, MetaRaft, quorum};
 use crate::error::ProposeError;
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::TryFutureExt;
+use openraft::BasicNode;
 use predis_types::NodeId;
-use std::{collections::BTreeSet, sync::atomic::Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 
 impl MetaRaft {
     /// Returns the index that a linearizable read must see, if a majority confirms that this member is the leader.
@@ -29,21 +30,13 @@ impl MetaRaft {
             Some(committed) => Some(committed),
             None => self.log.last_log_id().map_err(|error| ProposeError::Unavailable(error.to_string()))?,
         };
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let others = membership.nodes().filter(|(id, _)| voters.contains(id) && **id != self.node.0);
-        // The calls are tasks, so that those that the majority does not need still end normally.
-        let mut replies: FuturesUnordered<_> = others
-            .map(|(&id, node)| {
-                let link = self.network.link(id, node);
-                tokio::spawn(async move { link.accepts_leader(vote).await.then_some(NodeId(id)) })
-            })
-            .collect();
-        let mut confirmed = BTreeSet::from([self.node]);
-        while !has_quorum(&membership, &confirmed) {
-            let Some(reply) = replies.next().await else {
-                return Err(ProposeError::Unavailable("a majority of the voters does not respond".into()));
-            };
-            confirmed.extend(reply.ok().flatten());
+        let accepts_leader = |target: NodeId, node: &BasicNode| {
+            let link = self.network.link(target.0, node);
+            // The calls are tasks, so that those that the majority does not need still end normally.
+            tokio::spawn(async move { link.accepts_leader(vote).await }).unwrap_or_else(|_| false)
+        };
+        if !quorum::agrees(&membership, self.node(), accepts_leader).await {
+            return Err(ProposeError::Unavailable("a majority of the voters does not respond".into()));
         }
         Ok(LeaderResult::Done(read.map_or(0, |id| id.index)))
     }

@@ -28,7 +28,7 @@ impl MetaRaft {
         Box::pin(async move {
             // Followers deny votes for this long after they last heard from a leader (leader stickiness). A yielding leader does not,
             // so among three voters, it and its successor form a majority without waiting.
-            let stickiness = (self.members().0.len() > 3).then_some(self.timing.election_max);
+            let stickiness = (self.members().0.len() > 3).then_some(self.network.timing.election_max);
             let transfer = async {
                 let seen = self.leadership();
                 let _guard = YieldGuard::new(self, stickiness.is_none());
@@ -40,7 +40,7 @@ impl MetaRaft {
                     return false;
                 }
                 let mut now = seen;
-                while now.leader.is_none_or(|leader| leader == self.node) {
+                while now.leader.is_none_or(|leader| leader == self.node()) {
                     now = self.leadership_changed(now).await;
                 }
                 true
@@ -60,7 +60,7 @@ impl MetaRaft {
                 let replicated = metrics.replication.as_ref();
                 let is_caught_up = |node: &u64| {
                     let matched = replicated.and_then(|replicated| replicated.get(node)).copied().flatten();
-                    wanted.map_or(*node != self.node.0, |wanted| *node == wanted.0)
+                    wanted.map_or(*node != self.node().0, |wanted| *node == wanted.0)
                         && matched.map(|id| id.index) >= metrics.last_log_index
                 };
                 if let Some(node) = voters.find(is_caught_up) {
@@ -76,8 +76,9 @@ impl MetaRaft {
     /// Asks a voter to start an election, like Raft's TimeoutNow. Returns true if the call succeeded.
     async fn request_campaign(&self, node: NodeId, term: u64, timeout: Duration) -> bool {
         let Some(addr) = self.address(node) else { return false };
-        let request = StandRequest { cluster: self.cluster.to_string(), to: node.0, term };
+        let request = StandRequest { cluster: self.network.cluster.to_string(), to: node.0, term };
         let call = self
+            .network
             .channels
             .call(&addr, timeout, |channel| async move { RaftClient::new(channel).stand(request).await });
         call.await.is_ok()

@@ -15,14 +15,15 @@ impl MetaRaft {
             let Some((next, rest)) = route.split_first() else { return true };
             let Some(addr) = self.address(*next).filter(|_| route.len() <= MAX_HOPS) else { return false };
             let request = TraceRequest {
-                cluster: self.cluster.to_string(),
+                cluster: self.network.cluster.to_string(),
                 to: next.0,
                 route: rest.iter().map(|node| node.0).collect(),
             };
             // A timeout drops the connection, so each hop waits longer than the next. Only the link that has failed then times out.
-            let timeout = self.timing.connect + self.timing.reply_timeout * route.len() as u32;
+            let timeout =
+                self.network.timing.connect + self.network.timing.reply_timeout * route.len() as u32;
             let call = |channel| async move { RaftClient::new(channel).trace(request).await };
-            self.channels.call(&addr, timeout, call).await.is_ok_and(|reply| reply.is_complete)
+            self.network.channels.call(&addr, timeout, call).await.is_ok_and(|reply| reply.is_complete)
         })
     }
 }

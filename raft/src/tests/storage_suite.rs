@@ -22,7 +22,7 @@ fn read_error(error: std::io::Error) -> StorageError {
 fn stores(disk: Arc<dyn Disk>) -> Result<(LogStore, StateMachine), StorageError> {
     let probe = Arc::new(NoProbe);
     let machine = StateMachine::open(NodeId(1), disk.clone(), probe.clone()).map_err(read_error)?;
-    Ok((LogStore::new(NodeId(1), disk, probe), machine))
+    Ok((LogStore::new(disk, probe), machine))
 }
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, ()> for InMemory {

@@ -58,7 +58,7 @@ impl MetaRaft {
         Box::pin(async move {
             let mut survey = MemberSurvey::default();
             let mut addresses = self.member_addresses();
-            addresses.entry(self.node).or_default();
+            addresses.entry(self.node()).or_default();
             loop {
                 let is_new =
                     |node: &NodeId| !survey.statuses.contains_key(node) && !survey.unreachable.contains(node);
@@ -141,7 +141,7 @@ impl MetaRaft {
                     }
                 }
             }
-            let most_advanced = fenced.most_advanced().unwrap_or(self.node);
+            let most_advanced = fenced.most_advanced().unwrap_or(self.node());
             let plan = RecoveryPlan {
                 generation,
                 survivors,
@@ -199,7 +199,7 @@ impl MetaRaft {
             let status_order = &status_order;
             async move { (node, self.call(node, addr, status_order, timeout).await) }
         };
-        let replies = join_all(others.iter().copied().filter(|node| *node != self.node).map(send)).await;
+        let replies = join_all(others.iter().copied().filter(|node| *node != self.node()).map(send)).await;
         let reachable = replies.into_iter().filter(|(_, reply)| !reply.as_ref().is_err_and(is_unreachable));
         reachable.map(|(node, _)| node).collect()
     }
@@ -226,7 +226,7 @@ impl MetaRaft {
         order: &Order,
         timeout: Duration,
     ) -> Result<MemberStatus, CallError> {
-        if node != self.node {
+        if node != self.node() {
             return self.call(node, addr, order, timeout).await;
         }
         self.execute_order(order.clone()).await.map_err(|status| failed(addr, status))
@@ -240,8 +240,10 @@ impl MetaRaft {
         timeout: Duration,
     ) -> Result<MemberStatus, CallError> {
         let message = encode(order).map_err(|error| failed(addr, internal(error)))?;
-        let envelope = Envelope { cluster: self.cluster.to_string(), message: message.into(), to: node.0 };
+        let envelope =
+            Envelope { cluster: self.network.cluster.to_string(), message: message.into(), to: node.0 };
         let call = self
+            .network
             .channels
             .call(addr, timeout, |channel| async move { RaftClient::new(channel).recover(envelope).await });
         let reply = call.await?;
