@@ -157,7 +157,7 @@ fn write_at_once(fields: Unpack<'_>, order: Order) -> Option<Vec<u8>> {
         pairs.push((name, value?));
     }
     if order != Order::Arrival {
-        pairs.sort_by(|left, right| Target::new(order, *right).position_of(*left));
+        order.sort(&mut pairs);
     }
     Some(leaf::written(pairs.iter().copied())).filter(|leaf| leaf.len() <= INLINE_BYTES)
 }

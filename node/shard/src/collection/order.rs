@@ -30,6 +30,11 @@ impl Order {
         matches!(self, Order::Arrival | Order::Expiry)
     }
 
+    /// Sorts fields with different names. The order must not be [`Order::Arrival`].
+    pub(super) fn sort(self, pairs: &mut [Pair<'_>]) {
+        pairs.sort_unstable_by(|left, right| Target::new(self, *right).position_of(*left));
+    }
+
     /// Returns the first eight bytes of a field's sort key as an integer, padded with zeros. Fields with different prefixes
     /// are ordered like their prefixes, so most comparisons need nothing else.
     #[inline(always)]

@@ -147,7 +147,7 @@ impl Table {
             }
             table.account(field, None);
         }
-        scores.sort_unstable_by(|left, right| Target::new(Order::Score, *right).position_of(*left));
+        Order::Score.sort(&mut scores);
         table.tree = Tree::from_sorted(&scores, Order::Score);
         Some(table)
     }
