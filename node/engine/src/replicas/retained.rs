@@ -57,9 +57,6 @@ pub struct SavedReplica {
     /// What the replica is known to have, if it was loaded from the append-only log.
     #[serde(skip)]
     pub log: Option<Continuity>,
-    /// Like `incarnations`, for a replica that was loaded from the append-only log.
-    #[serde(skip)]
-    pub log_incarnations: Vec<Incarnation>,
     /// Whether this node is a last holder of the vacant partition.
     #[serde(skip)]
     pub is_last_holder: bool,
@@ -70,11 +67,6 @@ impl SavedReplica {
     /// ended.
     pub fn is_snapshot(&self) -> bool {
         self.incarnations.is_empty()
-    }
-
-    /// Returns all incarnations that are known to have ended with exactly this replica.
-    pub fn ended_in(&self) -> impl Iterator<Item = Incarnation> {
-        self.incarnations.iter().chain(&self.log_incarnations).copied()
     }
 
     /// Returns a key that sorts the replicas of one partition from the least to the most advanced.
@@ -393,7 +385,7 @@ impl Replicas {
             && saved.is_from_intact_log()
             && saved.rank() == rank
         {
-            saved.log_incarnations = incarnations;
+            saved.incarnations = incarnations;
         }
     }
 

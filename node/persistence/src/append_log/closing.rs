@@ -39,7 +39,7 @@ pub(super) async fn record(
         .map(|(partition, saved)| ClosedReplica {
             partition,
             rank: saved.rank(),
-            incarnations: saved.ended_in().collect(),
+            incarnations: saved.incarnations,
         })
         .collect();
     data_directory.replace(FILE, serde_json::to_vec(&Closing { stamp, replicas })?).await

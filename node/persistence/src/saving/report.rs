@@ -87,7 +87,7 @@ fn describe(state: &ClusterState, id: PartitionId, saved: &SavedReplica) -> Save
         was_alone: saved.was_alone,
         is_snapshot: saved.may_be_outdated,
         last_epoch: saved.last_epoch.map(|epoch| epoch.0),
-        incarnations: saved.ended_in().map(|incarnation| incarnation.0).collect(),
+        incarnations: saved.incarnations.iter().map(|incarnation| incarnation.0).collect(),
         has_quorum_keys,
         is_from_log: saved.is_from_intact_log(),
         is_log_complete: saved.log == Some(Continuity::Complete),
