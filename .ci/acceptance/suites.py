@@ -50,6 +50,9 @@ EXPECTED_FAILURES = {
     "UNLINK can reclaim memory in background": "it needs an empty server's `used_memory` to be above 0",
     "FLUSHDB ASYNC can reclaim memory in background": "it needs an empty server's `used_memory` to be above 0",
     "lazy free a stream with all types of metadata": "`lazyfreed_objects` is always 0",
+    "Test the randomkey command will not cause the server to get into an infinite loop during the client pause write": (
+        "it expects the expired key that Redis returns when it gives up its search, and Predis returns nil"
+    ),
     "query buffer resized correctly": "an idle connection has no query buffer",
     "query buffer resized correctly with fat argv": "an idle connection has no query buffer",
 }
