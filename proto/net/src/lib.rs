@@ -9,6 +9,6 @@ mod resp_client;
 mod tcp;
 
 pub use connector::{BoxedStream, CallFaults, Connecting, Connector, RpcInterceptor, Stream};
-pub use crypto::crypto_provider;
+pub use crypto::{crypto_provider, fill_random};
 pub use resp_client::RespClient;
 pub use tcp::{Tcp, enable_keepalive};

@@ -403,7 +403,7 @@ impl fmt::Debug for Client {
 /// A generator seeded by the operating system: clients that start together must not pause alike.
 fn os_rng() -> Box<dyn Rng> {
     let mut seed = [0; 8];
-    let drawn = predis_net::crypto_provider().secure_random.fill(&mut seed);
+    let drawn = predis_net::fill_random(&mut seed);
     if drawn.is_err() {
         tracing::warn!("cannot get random bytes from the operating system: retry jitter uses a fixed seed");
     }

@@ -154,9 +154,7 @@ fn generate_password(args: &[Bytes]) -> Result<Reply, Error> {
         ));
     }
     let mut digits = vec![0; (bits as usize).div_ceil(4)];
-    predis_net::crypto_provider()
-        .secure_random
-        .fill(&mut digits)
+    predis_net::fill_random(&mut digits)
         .map_err(|_| Error::Message("ACL GENPASS could not get random bytes from the operating system"))?;
     Ok(Reply::Bulk(digits.into_iter().map(|byte| b"0123456789abcdef"[usize::from(byte % 16)]).collect()))
 }

@@ -90,7 +90,7 @@ impl Server {
             return None;
         }
         let mut bits = [0; 32];
-        predis_net::crypto_provider().secure_random.fill(&mut bits).ok()?;
+        predis_net::fill_random(&mut bits).ok()?;
         let token = Secret::token(&bits);
         self.context.access.allow_probe(token.digest());
         Some(token)
