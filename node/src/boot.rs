@@ -72,7 +72,7 @@ pub fn boot(mut config: NodeConfig, mut io: Io) -> Pending<'static, Result<Node,
         // Until the node has stored its identity as a cluster member, clients get a LOADING error.
         let (identity, incarnation) = tokio::select! {
             identified = identify => identified?,
-            never = reject_clients(&config, &resp, proxy.as_ref()) => match never {},
+            never = reject_clients(&config, &resp, proxy.as_ref()) => never,
         };
         config.profile = config.profile.with_round_trip(Duration::from_millis(identity.round_trip_ms.into()));
         tracing::info!(node = %identity.node, cluster = %identity.cluster, %incarnation, "booting");

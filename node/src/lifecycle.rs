@@ -125,7 +125,7 @@ impl Lifecycle {
                 // them, it may have their only copy, so stopping it is the operator's decision.
                 generation = self.meta.wait_until_excluded() => return Err(exclusion_error(self.identity.node, generation)),
                 started = self.start_incarnation(incarnation) => started?,
-                never = self.serve_interim(incarnation) => match never {},
+                never = self.serve_interim(incarnation) => never,
             };
             let Some(node) = node else {
                 self.leave().await?;

@@ -113,7 +113,7 @@ impl Boot {
         let ending = tokio::select! {
             biased;
             ending = ended(&self.slot) => ending,
-            never = self.admin_queue.execute(self.spec.node, &status) => match never {},
+            never = self.admin_queue.execute(self.spec.node, &status) => never,
             () = self.stop.notified() => return stop(&self.slot).await,
         };
         match ending {

@@ -165,9 +165,9 @@ async fn serve(mut settings: Settings, process: &mut Process, began_small: bool)
             tracing::info!("stopping: a client sent SHUTDOWN");
             Stop::Requested
         }
-        never = log_filter.follow(&mut log_level) => match never {},
-        never = supervise_trainer(host, &standalone) => match never {},
-        never = console.supervise() => match never {},
+        never = log_filter.follow(&mut log_level) => never,
+        never = supervise_trainer(host, &standalone) => never,
+        never = console.supervise() => never,
     };
     process.notify_stopping();
     // A console that outlived the node would record its stop as an outage.

@@ -155,7 +155,7 @@ pub fn serve(
         };
         tokio::select! {
             served = transport.serve(listener) => served,
-            never = report_readiness(&status, &*clock, &reporter) => match never {},
+            never = report_readiness(&status, &*clock, &reporter) => never,
         }
     })
 }

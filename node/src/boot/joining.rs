@@ -43,7 +43,7 @@ pub(super) async fn identify(
         None => tokio::select! {
             biased;
             created = create_identity(config, addrs, io, channels) => created?,
-            never = serve_empty(Box::new(grpc.clone())) => match never {},
+            never = serve_empty(Box::new(grpc.clone())) => never,
         },
     };
     if is_raft_state_intact(io.disk.as_ref(), identity.boots > 0).await? {

@@ -98,7 +98,7 @@ pub(crate) async fn follow_redis(
         previous = tokio::select! {
             biased;
             stream = follower.run() => stream.map(|stream| (epoch, stream)),
-            never = sentinel_watch::watch(&node, &standalone, &followed, heard) => match never {},
+            never = sentinel_watch::watch(&node, &standalone, &followed, heard) => never,
         };
         *lock(&standalone.link) = LinkStatus::default();
         tracing::info!("stopped following the Redis");
