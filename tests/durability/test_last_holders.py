@@ -99,6 +99,7 @@ def test_quorum_partitions_need_an_operator_to_resume_from_a_snapshot_after_a_cr
 def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resuming(lab):
     cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
     STRINGS.replicate(cluster)
+    third = cluster.member(cluster[2])["id"]
     cluster.stop()
     # The partitions of the third node wait for it, because it has stopped cleanly.
     majority = Cluster(cluster[:2])
@@ -110,8 +111,8 @@ def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resu
         def only_the_third_node_is_awaited():
             status = majority[0].status()
             vacant = [partition for partition in status["partitions"] if not partition["primary"]]
-            waits = [(wait["reason"], len(wait["nodes"]), len(wait["partitions"])) for wait in status["waits"]]
-            return waits == [("holder", 1, len(vacant))]
+            waits = [(wait["reason"], wait["nodes"], len(wait["partitions"])) for wait in status["waits"]]
+            return waits == [("holder", [third], len(vacant))]
 
         wait_until(only_the_third_node_is_awaited, "the other partitions have resumed")
         return majority[0].ctl_json("cluster", "accept-loss")
