@@ -139,13 +139,14 @@ def test_an_instance_serves_until_its_keys_fit_elsewhere(stack):
     with pytest.raises(redis.OutOfMemoryError):
         for number in range(10_000):
             client.set(f"key:{number}", "x" * 20_000)
-    count = client.dbsize()
+    # DBSIZE would include the key with which the deployment verifies itself, and which soon expires.
+    count = len(client.keys("key:*"))
 
     (leaving.home / "terminating").touch()
     wait_until(lambda: leaving.read("calls").count("predis.leave_failures") >= 2, "the leave is retried and alarmed")
     assert leaving.read("calls").count("record-lifecycle-action-heartbeat") >= 2
     assert "complete-lifecycle-action" not in leaving.read("calls")
-    assert leaving.client(stack.token("app")).dbsize() == count
+    assert len(leaving.client(stack.token("app")).keys("key:*")) == count
 
     for number in range(100, count):
         wait_until(lambda number=number: client.delete(f"key:{number}") is not None, "the key is deleted")
