@@ -220,8 +220,8 @@ def client_errors(site):
 
 @fault
 def slow_commands(site):
-    """KEYS 20 times a second"""
-    with calling(site, 20, "KEYS", "*:*99*9"):
+    """KEYS 100 times a second"""
+    with calling(site, 100, "KEYS", "*:*99*9"):
         yield Injected()
 
 
