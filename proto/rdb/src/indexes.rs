@@ -6,14 +6,11 @@
 use crate::Encoder;
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Limits, RequestDecoder, encode_command};
-use predis_types::index_alias;
-use std::{collections::BTreeMap, sync::Arc};
+use predis_types::{IndexDefinitions, index_alias};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The auxiliary field. Its value is the index's name and its definition, encoded like a command.
 pub(crate) const INDEX_FIELD: &str = "predis-index";
-
-/// The definitions of indexes and aliases, as the cluster metadata has them.
-type Definitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// One change of the definitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,17 +98,14 @@ impl IndexChange {
     }
 
     /// Returns the changes that turn one set of definitions into another. An index that differs is dropped and created again.
-    pub fn between(before: &Definitions, after: &Definitions) -> Vec<IndexChange> {
-        let differs = |name: &str| before.get(name) != after.get(name);
+    pub fn between(before: &IndexDefinitions, after: &IndexDefinitions) -> Vec<IndexChange> {
+        let differing = after.changed_since(before);
         // Indexes come first. An alias is dropped together with its index, so it counts as changed with it.
-        let changed = |all: &Definitions| {
-            let mut changed: Vec<(String, Vec<String>)> = all
-                .iter()
-                .filter(|(name, definition)| {
-                    differs(name) || index_alias::target(definition).is_some_and(differs)
-                })
-                .map(|(name, definition)| (name.to_string(), definition.to_vec()))
-                .collect();
+        let changed = |all: &IndexDefinitions| {
+            let aliases = differing.iter().flat_map(|name| all.aliases_of(name));
+            let names: BTreeSet<_> = aliases.chain(differing.iter().cloned()).collect();
+            let mut changed: Vec<(String, Vec<String>)> =
+                names.iter().filter_map(|name| Some((name.to_string(), all.get(name)?.to_vec()))).collect();
             changed.sort_by_key(|(_, definition)| index_alias::target(definition).is_some());
             changed
         };

@@ -40,7 +40,7 @@ pub use outcome::Outcome;
 pub use partition::PartitionState;
 pub use rejected::Rejected;
 pub use role::RoleLease;
-pub use state::{ClusterState, IndexDefinitions};
+pub use state::ClusterState;
 pub use tenant::{Ack, CrossSlot, NewTenant, Tenant, TenantObjective, TenantPlacement, TenantSettings};
 pub use trainer::{ActiveTrainer, EXTERNAL_TRAINER_ROLE};
 pub use user::{Acl, DEFAULT_USER, NewToken, NewUser, Token, User, UserRole};

@@ -7,14 +7,10 @@ use crate::{
     OLDEST_WRITTEN, PartitionState, RoleLease, Tenant, User, partition::History,
 };
 use crate::{EXTENDED_SEARCH_VERSION, SEARCH_VERSION};
-use predis_types::{Incarnation, NodeId, PartitionId, Replica, TenantId};
+use predis_types::{Incarnation, IndexDefinitions, NodeId, PartitionId, Replica, TenantId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-
-/// The search indexes of one tenant: the arguments of FT.CREATE that follow each name, or those of an
-/// [alias](predis_types::index_alias). There may be thousands, so copies of the metadata share them.
-pub type IndexDefinitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// The cluster metadata: Raft's state machine. Nodes that have applied the same commands have equal states.
 ///
@@ -197,11 +193,7 @@ impl ClusterState {
 
     /// Iterates over the names and definitions of a tenant's search indexes and their aliases.
     pub fn indexes_of(&self, tenant: TenantId) -> impl Iterator<Item = (&str, &[String])> {
-        self.indexes
-            .get(&tenant)
-            .into_iter()
-            .flat_map(|own| own.iter())
-            .map(|(name, definition)| (&**name, &**definition))
+        self.indexes.get(&tenant).into_iter().flat_map(|own| own.iter())
     }
 
     /// Returns the definition of a search index.

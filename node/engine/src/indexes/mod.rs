@@ -16,7 +16,8 @@ use crate::{
 use local::Origin;
 use predis_policy::Pool;
 use predis_shard::{Catalog, FeedTotals, Shard};
-use predis_types::{PartitionId, TenantId, index_alias, lock};
+use predis_types::{IndexDefinitions, PartitionId, TenantId, index_alias, lock};
+use rpds::RedBlackTreeMapSync;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -48,13 +49,15 @@ pub(crate) enum Unavailable {
     Busy,
 }
 
-/// The indexes of one tenant, as of one version of the cluster metadata.
+/// The indexes of one tenant, as of one version of the cluster metadata. Copies share their structure, so a change does not take
+/// longer because there are many indexes.
+#[derive(Clone)]
 struct TenantIndexes {
+    /// These include the aliases, and the definitions that this release cannot parse.
+    definitions: Arc<IndexDefinitions>,
     catalog: Arc<Catalog>,
-    by_name: BTreeMap<Arc<str>, Arc<LocalIndex>>,
-    by_id: BTreeMap<u64, Arc<LocalIndex>>,
-    /// The aliases, and the definitions that this release cannot parse.
-    others: BTreeMap<Arc<str>, Arc<[String]>>,
+    by_name: RedBlackTreeMapSync<Arc<str>, Arc<LocalIndex>>,
+    by_id: RedBlackTreeMapSync<u64, Arc<LocalIndex>>,
     /// See [`LocalIndex`]. All versions share this field and the next.
     settled_revision: Arc<AtomicU64>,
     /// The epoch of each partition's feeds at the last poll.
@@ -62,17 +65,21 @@ struct TenantIndexes {
 }
 
 impl TenantIndexes {
-    fn is_empty(&self) -> bool {
-        self.by_name.is_empty() && self.others.is_empty()
+    fn new(totals: &Arc<FeedTotals>) -> TenantIndexes {
+        TenantIndexes {
+            definitions: Arc::default(),
+            catalog: Arc::new(Catalog::new(totals.clone())),
+            by_name: RedBlackTreeMapSync::default(),
+            by_id: RedBlackTreeMapSync::default(),
+            settled_revision: Arc::default(),
+            epochs: Arc::default(),
+        }
     }
 
-    fn definition(&self, name: &str) -> Option<&Arc<[String]>> {
-        self.by_name.get(name).map(|index| &index.definition).or(self.others.get(name))
+    fn is_empty(&self) -> bool {
+        self.definitions.is_empty()
     }
 }
-
-/// The definitions of one tenant's indexes and aliases, by name.
-pub type Definitions = BTreeMap<Arc<str>, Arc<[String]>>;
 
 /// All indexes of this node.
 pub struct Indexes {
@@ -80,8 +87,8 @@ pub struct Indexes {
     memory: Arc<Memory>,
     /// The tenants that have indexes, or whose shards may still have the feeds of former ones.
     tenants: Mutex<BTreeMap<TenantId, Arc<TenantIndexes>>>,
-    /// The definitions that `tenants` was made from.
-    configured: Mutex<BTreeMap<TenantId, Arc<Definitions>>>,
+    /// Serialises the calls of [`Indexes::configure`].
+    configuring: Mutex<()>,
     has_tenants: watch::Sender<bool>,
     totals: Arc<FeedTotals>,
     /// The indexes that have changed since the background work last found them idle.
@@ -98,7 +105,7 @@ impl Indexes {
             partitions,
             memory,
             tenants: Mutex::default(),
-            configured: Mutex::default(),
+            configuring: Mutex::default(),
             has_tenants: watch::Sender::default(),
             totals: Arc::default(),
             changed: Mutex::default(),
@@ -112,19 +119,23 @@ impl Indexes {
     /// that this release cannot parse.
     pub fn configure(
         &self,
-        wanted: &BTreeMap<TenantId, Arc<Definitions>>,
+        wanted: &BTreeMap<TenantId, Arc<IndexDefinitions>>,
         overdraft: Overdraft,
     ) -> Vec<Arc<str>> {
-        let mut configured = lock(&self.configured);
+        let _configuring = lock(&self.configuring);
         let mut invalid = Vec::new();
         let none = Arc::default();
-        for id in configured.keys().chain(wanted.keys()).copied().collect::<BTreeSet<_>>() {
+        let ids: BTreeSet<TenantId> = lock(&self.tenants).keys().chain(wanted.keys()).copied().collect();
+        for id in ids {
             let definitions = wanted.get(&id).unwrap_or(&none);
-            if configured.get(&id).is_some_and(|present| Arc::ptr_eq(present, definitions)) {
+            let previous = lock(&self.tenants).get(&id).cloned();
+            let previous = previous.unwrap_or_else(|| Arc::new(TenantIndexes::new(&self.totals)));
+            if Arc::ptr_eq(&previous.definitions, definitions)
+                || previous.is_empty() && definitions.is_empty()
+            {
                 continue;
             }
-            let previous = lock(&self.tenants).get(&id).cloned();
-            let next = self.build(id, previous.as_deref(), definitions, overdraft, &mut invalid);
+            let next = self.update(id, &previous, definitions, overdraft, &mut invalid);
             lock(&self.tenants).insert(id, Arc::new(next));
             self.has_tenants.send_replace(true);
             // Writes count against the budget with their size in the index only from here on.
@@ -133,58 +144,49 @@ impl Indexes {
             }
             free_in_background(Box::new(previous));
         }
-        configured.clone_from(wanted);
         invalid
     }
 
-    fn build(
+    /// Returns the version of a tenant's indexes that has these definitions. Adds the new ones that cannot be parsed to `invalid`.
+    fn update(
         &self,
         tenant: TenantId,
-        previous: Option<&TenantIndexes>,
-        definitions: &Definitions,
+        previous: &TenantIndexes,
+        definitions: &Arc<IndexDefinitions>,
         overdraft: Overdraft,
         invalid: &mut Vec<Arc<str>>,
     ) -> TenantIndexes {
-        let settled_revision = previous.map(|previous| previous.settled_revision.clone()).unwrap_or_default();
-        let mut by_name = Vec::new();
-        let mut others = BTreeMap::new();
-        for (name, definition) in definitions {
-            let known = previous.and_then(|previous| previous.by_name.get(name));
-            let is_same = |other: &Arc<[String]>| Arc::ptr_eq(other, definition) || other == definition;
-            let index = match known {
-                Some(known) if is_same(&known.definition) => Some(known.clone()),
-                _ if index_alias::target(definition).is_some() => None,
-                _ if previous.and_then(|previous| previous.definition(name)).is_some_and(is_same) => None,
-                _ => {
-                    let previous = known.map(|known| &**known);
-                    let origin = Origin {
-                        tenant,
-                        totals: &self.totals,
-                        settled_revision: &settled_revision,
-                        overdraft,
-                        previous,
-                    };
-                    let index = LocalIndex::new(definition, origin);
-                    invalid.extend(index.is_none().then(|| name.clone()));
-                    index.map(Arc::new)
-                }
-            };
-            match index {
-                Some(index) => by_name.push((name.clone(), index)),
-                None => drop(others.insert(name.clone(), definition.clone())),
+        let mut next = TenantIndexes { definitions: definitions.clone(), ..previous.clone() };
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
+        for name in definitions.changed_since(&previous.definitions) {
+            let known = previous.by_name.get(&name).map(Arc::as_ref);
+            if let Some(known) = known {
+                next.by_name.remove_mut(&name);
+                next.by_id.remove_mut(&known.subscription.id);
+                removed.push(known.subscription.clone());
             }
+            let Some(definition) = definitions.get(&name).filter(|new| index_alias::target(new).is_none())
+            else {
+                continue;
+            };
+            let origin = Origin {
+                tenant,
+                totals: &self.totals,
+                settled_revision: &previous.settled_revision,
+                overdraft,
+                previous: known,
+            };
+            let Some(index) = LocalIndex::new(definition, origin).map(Arc::new) else {
+                invalid.push(name);
+                continue;
+            };
+            added.push(index.subscription.clone());
+            next.by_id.insert_mut(index.subscription.id, index.clone());
+            next.by_name.insert_mut(name, index);
         }
-        TenantIndexes {
-            catalog: Arc::new(Catalog::new(
-                by_name.iter().map(|(_, index)| &index.subscription),
-                self.totals.clone(),
-            )),
-            by_id: by_name.iter().map(|(_, index)| (index.subscription.id, index.clone())).collect(),
-            by_name: by_name.into_iter().collect(),
-            others,
-            settled_revision,
-            epochs: previous.map(|previous| previous.epochs.clone()).unwrap_or_default(),
-        }
+        next.catalog = Arc::new(previous.catalog.with_changes(&removed, &added));
+        next
     }
 
     /// Stops polling a tenant that has no indexes and no feeds, unless it has gained an index meanwhile.
@@ -197,15 +199,19 @@ impl Indexes {
     /// Returns one of a tenant's indexes and its name, given that name or an alias.
     pub fn get(&self, tenant: TenantId, name: &str) -> Option<(Arc<str>, Arc<LocalIndex>)> {
         let tenant = lock(&self.tenants).get(&tenant)?.clone();
-        let name =
-            tenant.others.get(name).and_then(|definition| index_alias::target(definition)).unwrap_or(name);
+        let name = tenant
+            .definitions
+            .get(name)
+            .and_then(|definition| index_alias::target(definition))
+            .unwrap_or(name);
         tenant.by_name.get_key_value(name).map(|(name, index)| (name.clone(), index.clone()))
     }
 
     /// Returns a tenant's indexes by name.
     pub fn of(&self, tenant: TenantId) -> BTreeMap<Arc<str>, Arc<LocalIndex>> {
         let tenant = lock(&self.tenants).get(&tenant).cloned();
-        tenant.map(|tenant| tenant.by_name.clone()).unwrap_or_default()
+        let indexes = tenant.iter().flat_map(|tenant| &tenant.by_name);
+        indexes.map(|(name, index)| (name.clone(), index.clone())).collect()
     }
 
     /// Waits until [`Indexes::maintain`] may have anything to do.

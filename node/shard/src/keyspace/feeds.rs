@@ -193,9 +193,22 @@ impl Feeds {
         }
     }
 
-    /// Removes the feeds for which `is_kept` is false.
-    fn retain(&mut self, data: &Data, pool: &Pool, is_kept: impl Fn(u64) -> bool) {
-        for id in self.by_id.keys().copied().filter(|id| !is_kept(*id)).collect::<Vec<_>>() {
+    fn ids(&self) -> Vec<u64> {
+        self.by_id.keys().copied().collect()
+    }
+
+    /// Continues with a later version of the catalog, and removes the feeds of the indexes that it lacks.
+    fn update_catalog(&mut self, data: &Data, pool: &Pool, catalog: &Arc<Catalog>) {
+        let candidates = match catalog.removed_since(&self.catalog) {
+            Some(removed) => removed.to_vec(),
+            None => self.ids(),
+        };
+        self.catalog = catalog.clone();
+        self.remove(data, pool, candidates.into_iter().filter(|id| !catalog.ids.contains(id)));
+    }
+
+    fn remove(&mut self, data: &Data, pool: &Pool, ids: impl IntoIterator<Item = u64>) {
+        for id in ids {
             let Some(feed) = self.by_id.remove(&id) else { continue };
             self.pending.remove(&id);
             self.catalog.totals.queued_bytes.fetch_sub(feed.queued_bytes(), Relaxed);
@@ -296,7 +309,7 @@ impl Keyspace {
     /// Ends all feeds, and returns their catalog.
     fn remove_feeds(&mut self, pool: &Pool) -> Option<Arc<Catalog>> {
         let mut feeds = self.feeds.take()?;
-        feeds.retain(&self.data, pool, |_| false);
+        feeds.remove(&self.data, pool, feeds.ids());
         Some(feeds.catalog.clone())
     }
 
@@ -324,8 +337,7 @@ impl Shard {
         match &mut keyspace.feeds {
             Some(feeds) if Arc::ptr_eq(&feeds.catalog, catalog) => return,
             Some(feeds) if Arc::ptr_eq(&feeds.catalog.totals, &catalog.totals) => {
-                feeds.retain(&keyspace.data, cx.pool, |id| catalog.ids.contains(&id));
-                feeds.catalog = catalog.clone();
+                feeds.update_catalog(&keyspace.data, cx.pool, catalog);
             }
             _ => {
                 keyspace.remove_feeds(cx.pool);

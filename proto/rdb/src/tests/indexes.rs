@@ -87,14 +87,15 @@ fn the_changes_between_two_sets_of_definitions_travel_in_pings() {
         &[("a", "SCHEMA n TAG m TAG"), ("live", "ALIAS a"), ("z", "SCHEMA t TEXT")],
         &[("a", "ALIAS z"), ("live", "ALIAS z"), ("z", "SCHEMA t TEXT")],
     ];
-    let shared =
-        |set: &[(&str, &str)]| set.iter().map(|(name, line)| ((*name).into(), texts(line).into())).collect();
     let owned = |set: &[(&str, &str)]| {
         Indexes(set.iter().map(|(name, line)| ((*name).into(), texts(line))).collect())
     };
     for (before, after) in sets.into_iter().flat_map(|before| sets.map(|after| (before, after))) {
         let mut indexes = owned(before);
-        let changes = IndexChange::between(&shared(before), &shared(after));
+        let changes = IndexChange::between(
+            &owned(before).0.into_iter().collect(),
+            &owned(after).0.into_iter().collect(),
+        );
         assert_eq!(changes.is_empty(), before == after);
         for change in changes {
             indexes.apply(IndexChange::of_command(&change.to_ping().unwrap()).unwrap());

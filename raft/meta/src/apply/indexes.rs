@@ -4,13 +4,8 @@ use crate::{
     ClusterState, Outcome, Rejected,
     limits::{IndexLimits, MAX_INDEX_DEFINITION_BYTES, MAX_INDEX_NAME_BYTES, ensure, ensure_below_limit},
 };
-use predis_types::{TenantId, index_alias};
+use predis_types::{IndexDefinitions, TenantId};
 use std::sync::Arc;
-
-/// Returns the size of a definition, with the quotes and the comma of each argument.
-fn size_bytes(definition: &[String]) -> usize {
-    definition.iter().map(|arg| arg.len() + 3).sum()
-}
 
 pub(super) fn set(
     state: &mut ClusterState,
@@ -24,13 +19,16 @@ pub(super) fn set(
         return Err(Rejected::ConfigMoved { key: "indexes".to_owned() });
     }
     if let Some(definition) = definition {
-        check_limits(state, tenant, name, size_bytes(definition))?;
+        check_limits(state, tenant, name, IndexDefinitions::definition_bytes(definition))?;
     }
     let own = Arc::make_mut(state.indexes.entry(tenant).or_default());
     match definition {
-        Some(definition) => drop(own.insert(name.into(), definition.into())),
+        Some(definition) => own.insert(name, definition),
         None => {
-            own.retain(|other, definition| **other != *name && index_alias::target(definition) != Some(name))
+            own.remove(name);
+            for alias in own.aliases_of(name) {
+                own.remove(&alias);
+            }
         }
     }
     state.indexes.retain(|_, own| !own.is_empty());
@@ -45,15 +43,13 @@ fn check_limits(
 ) -> Result<(), Rejected> {
     let is_valid = (1..=MAX_INDEX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     ensure(is_valid, "index name", name, "must have 1 to 256 bytes, and no control characters")?;
-    let own = || state.indexes_of(tenant).filter(|(other, _)| *other != name);
+    let none = IndexDefinitions::default();
+    let own = state.indexes.get(&tenant).map_or(&none, Arc::as_ref);
     let limits = IndexLimits::at(state.metadata_version());
-    ensure_below_limit("indexes", own().count(), limits.tenant_count)?;
-    let size_of = |(name, definition): (&str, &[String])| name.len() + size_bytes(definition);
-    let own_bytes = new_bytes + own().map(size_of).sum::<usize>();
-    let of_others =
-        state.indexes.keys().filter(|other| **other != tenant).flat_map(|other| state.indexes_of(*other));
+    ensure_below_limit("indexes", own.len() - usize::from(own.get(name).is_some()), limits.tenant_count)?;
+    let after_change = |total_bytes: usize| total_bytes - own.entry_bytes(name) + new_bytes;
     let fits = new_bytes <= MAX_INDEX_DEFINITION_BYTES
-        && own_bytes <= limits.tenant_bytes
-        && own_bytes + of_others.map(size_of).sum::<usize>() <= limits.cluster_bytes;
+        && after_change(own.size_bytes()) <= limits.tenant_bytes
+        && after_change(state.indexes.values().map(|all| all.size_bytes()).sum()) <= limits.cluster_bytes;
     ensure(fits, "index definition", format!("{new_bytes} bytes"), limits.rule)
 }

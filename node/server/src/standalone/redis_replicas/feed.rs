@@ -1,11 +1,10 @@
 //! The commands that a tenant's Redis replicas have yet to receive. All replicas share the same chunks of memory.
 
 use bytes::{Bytes, BytesMut};
-use predis_meta::IndexDefinitions;
 use predis_rdb::IndexChange;
 use predis_resp::encode_command;
 use predis_shard::CommandSink;
-use predis_types::lock;
+use predis_types::{IndexDefinitions, lock};
 use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
