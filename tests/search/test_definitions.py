@@ -1,6 +1,9 @@
 """Aliases, many indexes, and the ways in which definitions travel with the keys."""
 
 import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 import redis
@@ -39,6 +42,62 @@ def test_an_alias_switches_between_indexes(node):
     client.execute_command("FT.DROPINDEX b")
     with pytest.raises(redis.ResponseError, match="No such index"):
         found(client, "live")
+
+
+def add_a_field(client, number):
+    client.execute_command(f"FT.ALTER live SCHEMA ADD field{number} TAG")
+
+
+def replace_the_index(client, number):
+    client.execute_command(f"FT.CREATE index{number} SCHEMA n NUMERIC field{number} TAG")
+    client.execute_command(f"FT.ALIASUPDATE live index{number}")
+    client.execute_command(f"FT.DROPINDEX index{number - 1}")
+
+
+@pytest.mark.parametrize("change", [add_a_field, replace_the_index])
+def test_queries_continue_on_every_node_while_their_index_changes(cluster, change):
+    client = cluster[0].client
+    client.hset("note", "n", 1)
+    client.execute_command("FT.CREATE index0 SCHEMA n NUMERIC")
+    client.execute_command("FT.ALIASADD live index0")
+    done = threading.Event()
+
+    def query(reader):
+        while not done.is_set():
+            assert found(reader, "live") == ["note"]
+            assert len(reader.execute_command("FT.AGGREGATE live * LOAD 1 @n")["results"]) == 1
+            assert reader.execute_command("FT.INFO live")["index_name"].startswith("index")
+
+    with ThreadPoolExecutor() as pool:
+        readers = [pool.submit(query, node.connect()) for node in cluster]
+        try:
+            for number in range(1, 60):
+                change(client, number)
+        finally:
+            done.set()
+        for reader in readers:
+            reader.result()
+
+
+def test_one_of_several_concurrent_drops_succeeds(node):
+    with ThreadPoolExecutor(6) as pool:
+        for _ in range(5):
+            node.client.execute_command("FT.CREATE notes SCHEMA n NUMERIC")
+            drops = [pool.submit(node.client.execute_command, "FT.DROPINDEX notes") for _ in range(6)]
+            assert sorted(str(drop.exception() or "") for drop in drops) == ["", *["Unknown Index name"] * 5]
+
+
+def test_a_node_that_resumes_does_not_deny_a_new_index(cluster):
+    connections = [cluster[2].connect().connection_pool.get_connection() for _ in range(2)]
+    with cluster[2].paused():
+        cluster[0].client.execute_command("FT.CREATE notes SCHEMA n NUMERIC")
+        connections[0].send_command("FT._LIST")
+        connections[1].send_command("FT.SEARCH", "notes", "*")
+    # A node that was declared dead meanwhile may reply as it does for keys, which makes clients try again.
+    with suppress(redis.ConnectionError, redis.exceptions.ClusterDownError):
+        assert list(connections[0].read_response()) == ["notes"]
+    with suppress(redis.ConnectionError, redis.exceptions.ClusterDownError):
+        assert connections[1].read_response()["total_results"] == 0
 
 
 @pytest.mark.slow

@@ -1,14 +1,16 @@
 //! Asks the primaries of all partitions for their parts of FT.SEARCH, FT.AGGREGATE or FT.INFO, and combines them.
 //!
 //! Each request lists its partitions, and fails unless the node serves all of them, so a migrating partition is never missed
-//! or counted twice. A failed attempt is retried with the new placement.
+//! or counted twice. It also fails unless both nodes have the same definition of the index. So [`retry`] must enclose the lookup of
+//! the index too, and each attempt uses the latest placement and definition.
 
 use super::participant::{Task, deadline_us};
+use super::wait_for_definitions;
 use crate::commands::Request;
 use crate::context::retry_timeout;
 use crate::{error::Error, proxy};
 use bytes::Bytes;
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{FutureExt, TryFutureExt, future::join_all};
 use predis_engine::{LocalIndex, OwnedCommand};
 use predis_resp::Reply;
 use predis_search::{Aggregation, Hit, Results, Search, Statistics, Summary, Table};
@@ -32,7 +34,7 @@ pub(super) async fn search(
     search: &Search,
     args: &[Bytes],
 ) -> Result<Results, Error> {
-    retry(request, || async { Attempt::new(request, index, args)?.search(search).await }).await
+    Attempt::new(request, index, args)?.search(search).await
 }
 
 /// Returns the rows of the aggregation that was parsed from the request.
@@ -41,23 +43,19 @@ pub(super) async fn aggregate(
     index: &LocalIndex,
     aggregation: &Aggregation,
 ) -> Result<Table, Error> {
-    let attempt = || async {
-        let attempt = Attempt::new(request, index, &request.args[1..])?;
-        let statistics = attempt.statistics(&aggregation.search, Task::RowStatistics(aggregation)).await?;
-        attempt.ask_all(Task::Rows(aggregation, statistics.as_ref()), Some).await
-    };
-    let parts = retry(request, attempt).await?;
+    let attempt = Attempt::new(request, index, &request.args[1..])?;
+    let statistics = attempt.statistics(&aggregation.search, Task::RowStatistics(aggregation)).await?;
+    let parts = attempt.ask_all(Task::Rows(aggregation, statistics.as_ref()), Some).await?;
     let deadline_us = deadline_us(request, aggregation.search.timeout_ms);
     Ok(request.server.context.engine.executor.finish_aggregation(aggregation, parts, deadline_us)?)
 }
 
 /// Returns the state of the index that the request names.
 pub(super) async fn summarize(request: &Request<'_>, index: &LocalIndex) -> Result<Summary, Error> {
-    let attempt = || async {
-        Attempt::new(request, index, &request.args[1..])?.ask_all(Task::Summary, Summary::decode).await
-    };
+    let parts =
+        Attempt::new(request, index, &request.args[1..])?.ask_all(Task::Summary, Summary::decode).await?;
     let mut total = Summary::default();
-    retry(request, attempt).await?.into_iter().for_each(|part| total.add(part));
+    parts.into_iter().for_each(|part| total.add(part));
     Ok(total)
 }
 
@@ -66,7 +64,8 @@ pub(super) fn command_on(name: &'static str, hits: &[Hit]) -> OwnedCommand {
     OwnedCommand::new(name, hits.iter().map(|hit| hit.key.clone()))
 }
 
-async fn retry<T, F: Future<Output = Result<T, Error>>>(
+/// Repeats an attempt while it fails with a transient error, until the retry timeout.
+pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(
     request: &Request<'_>,
     attempt: impl Fn() -> F,
 ) -> Result<T, Error> {
@@ -76,7 +75,7 @@ async fn retry<T, F: Future<Output = Result<T, Error>>>(
     let deadline = Instant::now() + retry_timeout(request.server.context.stall_timeout());
     let mut pause = MIN_BACKOFF;
     loop {
-        match attempt().await {
+        match wait_for_definitions(request).and_then(|()| attempt()).await {
             Err(error)
                 if is_transient(&error) && Instant::now() < deadline && !request.session.is_closing() => {}
             result => return result,

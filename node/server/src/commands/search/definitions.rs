@@ -1,14 +1,14 @@
 //! Creates, changes and drops indexes and their aliases. A definition consists of the arguments of FT.CREATE, and is part of the cluster metadata.
 
-use super::{authorize, coordinator, open, unknown_index};
+use super::{authorize, coordinator, open, unknown_index, wait_for_definitions};
 use crate::commands::{Request, is_keyword, replication::ensure_not_following};
 use crate::{error::Error, proxy};
 use bytes::Bytes;
-use predis_engine::LocalIndex;
 use predis_meta::{Action, ClusterState};
 use predis_resp::{CommandId, KeyFlag, Reply};
-use predis_search::{Schema, Search};
+use predis_search::{Results, Schema, Search};
 use predis_types::{Database, index_alias};
+use std::iter::once;
 
 /// The search that finds the next documents for DD to delete.
 const NEXT_DOCUMENTS: [&str; 7] = ["*", "NOCONTENT", "LIMIT", "0", "100000", "TIMEOUT", "0"];
@@ -31,6 +31,7 @@ pub(super) async fn create(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.ALTER index SCHEMA ADD field ...`
 pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
+    wait_for_definitions(request).await?;
     let (name, _) = open(request, &request.args[1])?;
     let added = match &request.args[2..] {
         [schema, add, fields @ ..] if is_keyword(schema, "SCHEMA") && is_keyword(add, "ADD") => {
@@ -52,19 +53,25 @@ pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.DROPINDEX index [DD]`. The documents are deleted first, so that the command can be repeated after a failure.
 pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
-    let (name, index) = open(request, &request.args[1])?;
+    wait_for_definitions(request).await?;
+    let (name, _) = open(request, &request.args[1])?;
     match &request.args[2..] {
         [] => {}
         // Older versions of redis-py send an empty argument in place of DD.
         [option] if option.is_empty() => {}
-        [option] if is_keyword(option, "DD") => delete_documents(request, &index).await?,
+        [option] if is_keyword(option, "DD") => delete_documents(request, &name).await?,
         _ => return Err(Error::Syntax),
     }
-    change(request, name.as_bytes(), |_| Ok(None)).await
+    change(request, name.as_bytes(), |current| match current {
+        Some(_) => Ok(None),
+        None => Err(unknown_index(request, name.as_bytes())),
+    })
+    .await
 }
 
 /// `FT.ALIASADD alias index` and `FT.ALIASUPDATE alias index`
 pub(super) async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
+    wait_for_definitions(request).await?;
     let (name, _) = open(request, &request.args[2])?;
     ensure_may_change_alias(request)?;
     change(request, &request.args[1], |current| match current.map(index_alias::target) {
@@ -79,6 +86,7 @@ pub(super) async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.ALIASDEL alias`
 pub(super) async fn remove_alias(request: &Request<'_>) -> Result<Reply, Error> {
+    wait_for_definitions(request).await?;
     ensure_may_change_alias(request)?;
     change(request, &request.args[1], |current| match current.and_then(index_alias::target) {
         Some(_) => Ok(None),
@@ -95,12 +103,11 @@ fn ensure_may_change_alias(request: &Request<'_>) -> Result<(), Error> {
     }
 }
 
-async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(), Error> {
-    authorize(request, &index.schema, KeyFlag::Delete)?;
-    let args = [&request.args[1..2], &NEXT_DOCUMENTS.map(Bytes::from)].concat();
-    let search = Search::parse(&index.schema, &args[1..])?;
+/// `name` is the index's own, because an alias may be switched to another index meanwhile.
+async fn delete_documents(request: &Request<'_>, name: &str) -> Result<(), Error> {
+    let args: Vec<Bytes> = once(name.to_owned().into()).chain(NEXT_DOCUMENTS.map(Bytes::from)).collect();
     loop {
-        let results = coordinator::search(request, index, &search, &args).await?;
+        let results = coordinator::retry(request, || next_documents(request, &args)).await?;
         for hits in results.hits.chunks(DELETIONS_PER_CALL) {
             let unlink = coordinator::command_on("UNLINK", hits);
             if let Reply::Error(line) = proxy::call_split(request.server, request.session, &unlink).await {
@@ -113,11 +120,18 @@ async fn delete_documents(request: &Request<'_>, index: &LocalIndex) -> Result<(
     }
 }
 
+async fn next_documents(request: &Request<'_>, args: &[Bytes]) -> Result<Results, Error> {
+    let (_, index) = open(request, &args[0])?;
+    authorize(request, &index.schema, KeyFlag::Delete)?;
+    coordinator::search(request, &index, &Search::parse(&index.schema, &args[1..])?, args).await
+}
+
 /// `FT._LIST`
-pub(super) fn list(request: &Request<'_>) -> Reply {
+pub(super) async fn list(request: &Request<'_>) -> Result<Reply, Error> {
+    wait_for_definitions(request).await?;
     let all = request.server.context.engine.indexes.of(request.session.tenant());
     let visible = all.keys().filter(|name| open(request, name.as_bytes()).is_ok());
-    Reply::Set(visible.map(|name| Reply::bulk(name.to_string())).collect())
+    Ok(Reply::Set(visible.map(|name| Reply::bulk(name.to_string())).collect()))
 }
 
 /// Drops the client's indexes if the request was a FLUSHALL, or a FLUSHDB of their database. Redis does that too, and test

@@ -24,39 +24,48 @@ use predis_types::Database;
 use std::sync::Arc;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
-    let protocol = request.session.protocol();
     match request.spec.id {
         CommandId::FtCreate => definitions::create(request).await,
         CommandId::FtAlter => definitions::alter(request).await,
         CommandId::FtDropindex => definitions::drop_index(request).await,
         CommandId::FtAliasadd | CommandId::FtAliasupdate => definitions::set_alias(request).await,
         CommandId::FtAliasdel => definitions::remove_alias(request).await,
-        CommandId::FtList => Ok(definitions::list(request)),
-        CommandId::FtInfo => {
-            let (name, index) = open(request, &request.args[1])?;
-            let summary = coordinator::summarize(request, &index).await?;
-            let library = request.session.labels().lib_name.clone();
-            let cursors = request.server.cursors.counts(request.session.tenant(), &name);
-            Ok(summary.into_reply(name.to_string().into(), &index.schema, cursors, protocol, &library))
-        }
-        CommandId::FtSearch => {
-            let (_, index) = open(request, &request.args[1])?;
-            let search = Search::parse(&index.schema, &request.args[2..])?;
-            let results = coordinator::search(request, &index, &search, &request.args[1..]).await?;
-            Ok(results.into_reply(&search, protocol))
-        }
-        CommandId::FtAggregate => {
-            let (name, index) = open(request, &request.args[1])?;
-            request.server.context.meta.published().state.ensure_search(true).map_err(Error::Message)?;
-            let aggregation = Aggregation::parse(&index.schema, &request.args[2..])?;
-            let mut table = coordinator::aggregate(request, &index, &aggregation).await?;
-            match aggregation.cursor {
-                Some(options) => cursors::open_cursor(request, name, table, options),
-                None => Ok(table.read(usize::MAX).into_reply(protocol)),
-            }
-        }
+        CommandId::FtList => definitions::list(request).await,
+        CommandId::FtInfo => coordinator::retry(request, || info(request)).await,
+        CommandId::FtSearch => coordinator::retry(request, || search(request)).await,
+        CommandId::FtAggregate => coordinator::retry(request, || aggregate(request)).await,
         CommandId::FtCursorRead | CommandId::FtCursorDel => cursors::run(request).await,
         _ => participant::run(request).await,
+    }
+}
+
+/// `FT.INFO index`
+async fn info(request: &Request<'_>) -> Result<Reply, Error> {
+    let (name, index) = open(request, &request.args[1])?;
+    let summary = coordinator::summarize(request, &index).await?;
+    let library = request.session.labels().lib_name.clone();
+    let cursors = request.server.cursors.counts(request.session.tenant(), &name);
+    let protocol = request.session.protocol();
+    Ok(summary.into_reply(name.to_string().into(), &index.schema, cursors, protocol, &library))
+}
+
+/// `FT.SEARCH index query [option ...]`
+async fn search(request: &Request<'_>) -> Result<Reply, Error> {
+    let (_, index) = open(request, &request.args[1])?;
+    let search = Search::parse(&index.schema, &request.args[2..])?;
+    let results = coordinator::search(request, &index, &search, &request.args[1..]).await?;
+    Ok(results.into_reply(&search, request.session.protocol()))
+}
+
+/// `FT.AGGREGATE index query [option ...]`
+async fn aggregate(request: &Request<'_>) -> Result<Reply, Error> {
+    let (name, index) = open(request, &request.args[1])?;
+    request.server.context.meta.published().state.ensure_search(true).map_err(Error::Message)?;
+    let aggregation = Aggregation::parse(&index.schema, &request.args[2..])?;
+    let mut table = coordinator::aggregate(request, &index, &aggregation).await?;
+    match aggregation.cursor {
+        Some(options) => cursors::open_cursor(request, name, table, options),
+        None => Ok(table.read(usize::MAX).into_reply(request.session.protocol())),
     }
 }
 
@@ -64,6 +73,12 @@ impl From<predis_search::Error> for Error {
     fn from(error: predis_search::Error) -> Error {
         Error::Raw(error.to_string())
     }
+}
+
+/// Waits until this node has a lease, which it renews only once it has the latest cluster metadata. After a stall, it would otherwise
+/// reply that an index or a field is unknown, and no client retries that.
+async fn wait_for_definitions(request: &Request<'_>) -> Result<(), Error> {
+    request.server.context.lease.wait_while_lapsed().await.ok_or(Error::ClusterDown)
 }
 
 /// Returns one of the client's indexes and its name, given that or an alias, if the client may read the keys.
