@@ -153,7 +153,7 @@ impl AppendOnlyFiles {
                 contents.origin,
                 now_ms,
                 &contents.libraries.sources(),
-                &contents.indexes.0,
+                &contents.indexes,
             )?;
             output.add(keyspace, || on_progress(progress))?;
             output.finish()

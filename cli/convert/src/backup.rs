@@ -37,7 +37,8 @@ pub fn export_tenant(
     on_progress: OnProgress<'_>,
 ) -> Result<Exported> {
     let libraries: Vec<&[u8]> = tenant.libraries.iter().map(String::as_bytes).collect();
-    let mut output = Output::begin(out, dialect, now_ms, &libraries, &tenant.search_indexes)?;
+    let indexes = tenant.search_indexes.clone().into_iter().collect();
+    let mut output = Output::begin(out, dialect, now_ms, &libraries, &indexes)?;
     let mut exported = Exported::default();
     let mut progress = Progress { position: 0, size: backup.index().size_bytes() };
     let mut batch = Keyspace::new(now_ms);

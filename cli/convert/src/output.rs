@@ -3,7 +3,7 @@
 use crate::keyspace::Keyspace;
 use anyhow::Result;
 use predis_rdb::{Checksum, Dialect, Encoder};
-use std::collections::BTreeMap;
+use predis_types::IndexDefinitions;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, Write};
 
@@ -24,12 +24,12 @@ impl<'f> Output<'f> {
         dialect: Dialect,
         now_ms: u64,
         libraries: &[&[u8]],
-        indexes: &BTreeMap<String, Vec<String>>,
+        indexes: &IndexDefinitions,
     ) -> Result<Output<'f>> {
         let mut header = Encoder::default();
         header.header(dialect, false);
         header.origin(dialect, now_ms / 1000);
-        header.indexes(indexes.iter().map(|(name, definition)| (&name[..], &definition[..])));
+        header.indexes(indexes.iter());
         libraries.iter().for_each(|code| header.library(code));
         file.write_all(&header.into_bytes())?;
         Ok(Output { file, dialect, has_field_expiry: false })

@@ -1,6 +1,6 @@
 //! [`Catalog`]: which keys the search indexes of one tenant cover.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -58,7 +58,8 @@ impl FeedTotals {
 /// Each change makes a new version, which shares most of its structure with the previous one.
 #[derive(Clone, Debug)]
 pub struct Catalog {
-    by_prefix: RedBlackTreeMapSync<Bytes, Vec<Arc<Subscription>>>,
+    /// The subscriptions of each prefix, by id.
+    by_prefix: RedBlackTreeMapSync<Bytes, RedBlackTreeMapSync<u64, Arc<Subscription>>>,
     /// The number of prefixes of each length.
     prefix_lengths: BTreeMap<usize, usize>,
     pub(crate) ids: RedBlackTreeSetSync<u64>,
@@ -95,24 +96,21 @@ impl Catalog {
             removed: removed.iter().map(|subscription| subscription.id).collect(),
             ..self.clone()
         };
-        for subscription in removed {
-            next.ids.remove_mut(&subscription.id);
-        }
-        let prefixes: BTreeSet<&Bytes> =
-            removed.iter().flat_map(|subscription| &subscription.prefixes).collect();
-        prefixes.into_iter().for_each(|prefix| next.prune(prefix));
+        removed.iter().for_each(|subscription| next.remove(subscription));
         added.iter().for_each(|subscription| next.add(subscription));
         next
     }
 
-    /// Removes the subscriptions of a prefix whose ids this version lacks.
-    fn prune(&mut self, prefix: &Bytes) {
-        let Some(subscriptions) = self.by_prefix.get_mut(prefix) else { return };
-        subscriptions.retain(|subscription| self.ids.contains(&subscription.id));
-        if subscriptions.is_empty() {
-            self.by_prefix.remove_mut(prefix);
-            self.prefix_lengths.entry(prefix.len()).and_modify(|prefixes| *prefixes -= 1);
-            self.prefix_lengths.retain(|_, prefixes| *prefixes > 0);
+    fn remove(&mut self, subscription: &Subscription) {
+        self.ids.remove_mut(&subscription.id);
+        for prefix in &subscription.prefixes {
+            let Some(subscriptions) = self.by_prefix.get_mut(prefix) else { continue };
+            subscriptions.remove_mut(&subscription.id);
+            if subscriptions.is_empty() {
+                self.by_prefix.remove_mut(prefix);
+                self.prefix_lengths.entry(prefix.len()).and_modify(|prefixes| *prefixes -= 1);
+                self.prefix_lengths.retain(|_, prefixes| *prefixes > 0);
+            }
         }
     }
 
@@ -120,12 +118,11 @@ impl Catalog {
         self.ids.insert_mut(subscription.id);
         self.revision = self.revision.max(subscription.revision);
         for prefix in &subscription.prefixes {
-            if let Some(subscriptions) = self.by_prefix.get_mut(prefix) {
-                subscriptions.push(subscription.clone());
-            } else {
-                self.by_prefix.insert_mut(prefix.clone(), vec![subscription.clone()]);
+            let others = self.by_prefix.get(prefix).cloned().unwrap_or_default();
+            if others.is_empty() {
                 *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
             }
+            self.by_prefix.insert_mut(prefix.clone(), others.insert(subscription.id, subscription.clone()));
         }
     }
 
@@ -138,7 +135,10 @@ impl Catalog {
     pub(crate) fn covering<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Subscription> {
         let is_first = Database::split(key).0 == Database::FIRST;
         let prefixes = self.prefix_lengths.keys().map_while(move |len| key.get(..*len).filter(|_| is_first));
-        prefixes.filter_map(|prefix| self.by_prefix.get(prefix)).flatten().map(|subscription| &**subscription)
+        prefixes
+            .filter_map(|prefix| self.by_prefix.get(prefix))
+            .flatten()
+            .map(|(_, subscription)| &**subscription)
     }
 }
 
@@ -157,8 +157,11 @@ mod tests {
 
     #[test]
     fn a_change_leaves_earlier_versions_as_they_were() {
-        let all =
-            [subscription(1, 1, &["a:", "b:"]), subscription(2, 2, &["a:"]), subscription(3, 3, &["a:b:"])];
+        let all = [
+            subscription(1, 1, &["a:", "b:", "b:"]),
+            subscription(2, 2, &["a:"]),
+            subscription(3, 3, &["a:b:"]),
+        ];
         let first = Catalog::new(Arc::default()).with_changes(&[], &all);
         let extended = [subscription(2, 4, &["a:"])];
         let second = first.with_changes(&all[..2], &extended);

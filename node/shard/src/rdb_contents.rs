@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use predis_policy::{AccessProfile, History};
-use predis_rdb::{Dialect, Entry, Error, IndexChange, Indexes, Libraries, PieceSize, Record};
-use predis_types::Database;
+use predis_rdb::{Dialect, Entry, Error, IndexChange, Libraries, PieceSize, Record};
+use predis_types::{Database, IndexDefinitions};
 
 use crate::{Loaded, RdbConverter};
 
@@ -39,7 +39,7 @@ pub struct RdbContents {
     /// The function libraries.
     pub libraries: Libraries,
     /// The definitions of search indexes.
-    pub indexes: Indexes,
+    pub indexes: IndexDefinitions,
     /// The dialect of the server that wrote the file.
     pub origin: Dialect,
     /// The database that is selected when the replication stream after the file begins.
@@ -70,7 +70,7 @@ impl RdbContents {
     pub fn change_indexes(&mut self, change: IndexChange) {
         match change {
             IndexChange::Omit(what) => self.omit(&what),
-            change => drop(self.indexes.apply(change)),
+            change => drop(change.apply_to(&mut self.indexes)),
         }
     }
 

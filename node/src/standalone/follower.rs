@@ -17,7 +17,7 @@ use predis_persistence::saving::{
 };
 use predis_policy::PolicyKind;
 use predis_psync::{Error as LinkError, Feed, Interpreter, Link, Position, Resync, Step, printable};
-use predis_rdb::{IndexChange, Indexes, Libraries};
+use predis_rdb::{IndexChange, Libraries};
 use predis_server::{
     Server,
     standalone::{
@@ -26,7 +26,7 @@ use predis_server::{
     },
 };
 use predis_shard::RdbContents;
-use predis_types::{Epoch, PartitionId, TenantId, lock};
+use predis_types::{Epoch, IndexDefinitions, PartitionId, TenantId, lock};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
@@ -158,7 +158,7 @@ struct Stream {
     position: Position,
     interpreter: Interpreter,
     libraries: Libraries,
-    indexes: Indexes,
+    indexes: IndexDefinitions,
 }
 
 /// Why a connection has ended.
@@ -382,7 +382,7 @@ impl Follower<'_> {
                     messages.push((is_sharded, [channel, message]))
                 }
                 Step::Index(IndexChange::Omit(what)) => tracing::warn!("not replicated: {what}"),
-                Step::Index(change) => changed_indexes.extend(indexes.apply(change)),
+                Step::Index(change) => changed_indexes.extend(change.apply_to(indexes)),
                 Step::Function(args) => {
                     libraries.apply(&args)?;
                     has_function = true;
@@ -403,8 +403,9 @@ impl Follower<'_> {
             self.server.replace_libraries(tenant, ACTOR, &parsed).await?;
         }
         if !changed_indexes.is_empty() && Task::wanted(self.node).is_some() {
-            let changes =
-                changed_indexes.into_iter().map(|name| (name.clone(), indexes.0.get(&name).cloned()));
+            let changes = changed_indexes
+                .into_iter()
+                .map(|name| (name.clone(), indexes.get(&name).map(|definition| definition.to_vec())));
             self.server.change_indexes(tenant, ACTOR, changes.collect()).await?;
         }
         for (is_sharded, args) in messages {

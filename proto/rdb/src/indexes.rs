@@ -7,7 +7,7 @@ use crate::Encoder;
 use bytes::{Bytes, BytesMut};
 use predis_resp::{Limits, RequestDecoder, encode_command};
 use predis_types::{IndexDefinitions, index_alias};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The auxiliary field. Its value is the index's name and its definition, encoded like a command.
 pub(crate) const INDEX_FIELD: &str = "predis-index";
@@ -97,6 +97,32 @@ impl IndexChange {
         Some([Bytes::from_static(b"PING"), wrapped.freeze()])
     }
 
+    /// Applies the change, and returns the names whose definitions may differ afterwards.
+    pub fn apply_to(self, indexes: &mut IndexDefinitions) -> Vec<String> {
+        match self {
+            IndexChange::Define(name, definition) => {
+                indexes.insert(&name, &definition);
+                vec![name]
+            }
+            IndexChange::AddFields(name, fields) => {
+                let name = indexes.resolve(&name).to_owned();
+                let Some(definition) = indexes.get(&name) else { return Vec::new() };
+                IndexChange::Define(name, [&definition[..], &fields].concat()).apply_to(indexes)
+            }
+            IndexChange::DropIndex(name) => {
+                let name = indexes.resolve(&name).to_owned();
+                indexes.remove(&name);
+                vec![name]
+            }
+            IndexChange::DropAlias(name) if indexes.get(&name).is_some() => {
+                indexes.remove(&name);
+                vec![name]
+            }
+            IndexChange::DropAll => std::mem::take(indexes).iter().map(|(name, _)| name.to_owned()).collect(),
+            IndexChange::DropAlias(_) | IndexChange::Omit(_) => Vec::new(),
+        }
+    }
+
     /// Returns the changes that turn one set of definitions into another. An index that differs is dropped and created again.
     pub fn between(before: &IndexDefinitions, after: &IndexDefinitions) -> Vec<IndexChange> {
         let differing = after.changed_since(before);
@@ -138,48 +164,6 @@ fn decode(encoded: &[u8]) -> Vec<Bytes> {
         .ok()
         .flatten()
         .unwrap_or_default()
-}
-
-/// The definitions of indexes and aliases, by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Indexes(pub BTreeMap<String, Vec<String>>);
-
-impl Indexes {
-    /// Applies a change, and returns the names whose definitions may differ afterwards.
-    pub fn apply(&mut self, change: IndexChange) -> Vec<String> {
-        match change {
-            IndexChange::Define(name, definition) => {
-                self.0.insert(name.clone(), definition);
-                vec![name]
-            }
-            IndexChange::AddFields(name, fields) => {
-                let name = self.resolve(name);
-                self.0
-                    .get_mut(&name)
-                    .map(|definition| definition.extend(fields))
-                    .map(|()| name)
-                    .into_iter()
-                    .collect()
-            }
-            IndexChange::DropIndex(name) => {
-                let name = self.resolve(name);
-                self.0.retain(|other, definition| {
-                    *other != name && index_alias::target(definition) != Some(&name)
-                });
-                vec![name]
-            }
-            IndexChange::DropAlias(name) => self.0.remove(&name).map(|_| name).into_iter().collect(),
-            IndexChange::DropAll => std::mem::take(&mut self.0).into_keys().collect(),
-            IndexChange::Omit(_) => Vec::new(),
-        }
-    }
-
-    fn resolve(&self, name: String) -> String {
-        self.0
-            .get(&name)
-            .and_then(|definition| index_alias::target(definition))
-            .map_or(name.clone(), str::to_owned)
-    }
 }
 
 impl Encoder {

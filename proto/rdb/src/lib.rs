@@ -37,7 +37,7 @@ mod tests;
 pub use error::Error;
 pub use file::{Access, Entry, Reader, Record};
 pub use format::Dialect;
-pub use indexes::{IndexChange, Indexes, quote_command};
+pub use indexes::{IndexChange, quote_command};
 pub use input::{MAX_BYTES, MAX_ELEMENTS};
 pub use libraries::Libraries;
 pub use object::{Consumer, Group, HashField, Object, Pending, Stream};

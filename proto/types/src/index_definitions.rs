@@ -54,6 +54,11 @@ impl IndexDefinitions {
         self.by_name.get(name)
     }
 
+    /// Returns the name of the index that an alias stands for, or else `name` itself.
+    pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+        self.get(name).and_then(|definition| index_alias::target(definition)).unwrap_or(name)
+    }
+
     /// Iterates over the names and their definitions, in the order of the names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.by_name.iter().map(|(name, definition)| (&**name, &**definition))
@@ -67,21 +72,32 @@ impl IndexDefinitions {
 
     /// Gives a name a definition, in place of any that it has.
     pub fn insert(&mut self, name: &str, definition: &[String]) {
-        self.remove(name);
+        self.remove_entry(name);
         if let Some(target) = index_alias::target(definition) {
             self.aliases.insert_mut((target.into(), name.into()));
         }
         self.by_name.insert_mut(name.into(), definition.into());
         self.size_bytes += self.entry_bytes(name);
+        self.record_change(name);
     }
 
-    /// Removes a name. The aliases that stand for it remain.
+    /// Removes an alias, or an index together with its aliases.
     pub fn remove(&mut self, name: &str) {
+        for removed in self.aliases_of(name).iter().map(Arc::as_ref).chain([name]) {
+            self.remove_entry(removed);
+            self.record_change(removed);
+        }
+    }
+
+    fn remove_entry(&mut self, name: &str) {
         if let Some(target) = self.by_name.get(name).and_then(|definition| index_alias::target(definition)) {
             self.aliases.remove_mut(&(Arc::from(target), Arc::from(name)));
         }
         self.size_bytes -= self.entry_bytes(name);
         self.by_name.remove_mut(name);
+    }
+
+    fn record_change(&mut self, name: &str) {
         if self.recent.len() == RECENT_CHANGES {
             self.recent.pop_front();
         }
@@ -143,7 +159,7 @@ mod tests {
         let definition = match rng.next_u64() % 3 {
             0 => {
                 definitions.remove(&name);
-                model.remove(&name);
+                model.retain(|other, words| *other != name && index_alias::target(words) != Some(&name));
                 return;
             }
             1 => index_alias::definition(&other),

@@ -199,11 +199,7 @@ impl Indexes {
     /// Returns one of a tenant's indexes and its name, given that name or an alias.
     pub fn get(&self, tenant: TenantId, name: &str) -> Option<(Arc<str>, Arc<LocalIndex>)> {
         let tenant = lock(&self.tenants).get(&tenant)?.clone();
-        let name = tenant
-            .definitions
-            .get(name)
-            .and_then(|definition| index_alias::target(definition))
-            .unwrap_or(name);
+        let name = tenant.definitions.resolve(name);
         tenant.by_name.get_key_value(name).map(|(name, index)| (name.clone(), index.clone()))
     }
 

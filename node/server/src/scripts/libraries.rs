@@ -63,8 +63,10 @@ impl Server {
             let contents = rdb::replace_keys(&self.storage, file, expired_keys).await?;
             let libraries = self.parse_each_library(tenant, &contents.libraries.sources())?;
             self.replace_libraries(tenant, "import", &libraries).await?;
-            let indexes =
-                contents.indexes.0.iter().map(|(name, definition)| (name.clone(), Some(definition.clone())));
+            let indexes = contents
+                .indexes
+                .iter()
+                .map(|(name, definition)| (name.to_owned(), Some(definition.to_vec())));
             self.change_indexes(tenant, "import", indexes.collect()).await?;
             Ok(contents)
         })

@@ -3,6 +3,7 @@
 use super::*;
 use crate::foreign::Token;
 use bytes::Bytes;
+use predis_types::IndexDefinitions;
 
 fn texts(line: &str) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()
@@ -61,7 +62,7 @@ fn a_file_has_the_definitions_with_aliases_last() {
 
 #[test]
 fn replicated_commands_change_the_definitions() {
-    let mut indexes = Indexes::default();
+    let mut indexes = IndexDefinitions::default();
     for (command, expected) in [
         ("FT._CREATEIFNX i SCHEMA a TAG", "i: SCHEMA a TAG"),
         ("FT._ALIASADDIFNX x i", "i: SCHEMA a TAG, x: ALIAS i"),
@@ -72,9 +73,9 @@ fn replicated_commands_change_the_definitions() {
         ("FT._DROPINDEXIFX y DD", ""),
     ] {
         let args: Vec<Bytes> = command.split(' ').map(Bytes::from).collect();
-        indexes.apply(IndexChange::of_command(&args).unwrap());
+        IndexChange::of_command(&args).unwrap().apply_to(&mut indexes);
         let all: Vec<String> =
-            indexes.0.iter().map(|(name, words)| format!("{name}: {}", words.join(" "))).collect();
+            indexes.iter().map(|(name, words)| format!("{name}: {}", words.join(" "))).collect();
         assert_eq!(all.join(", "), expected, "{command}");
     }
 }
@@ -87,18 +88,15 @@ fn the_changes_between_two_sets_of_definitions_travel_in_pings() {
         &[("a", "SCHEMA n TAG m TAG"), ("live", "ALIAS a"), ("z", "SCHEMA t TEXT")],
         &[("a", "ALIAS z"), ("live", "ALIAS z"), ("z", "SCHEMA t TEXT")],
     ];
-    let owned = |set: &[(&str, &str)]| {
-        Indexes(set.iter().map(|(name, line)| ((*name).into(), texts(line))).collect())
+    let owned = |set: &[(&str, &str)]| -> IndexDefinitions {
+        set.iter().map(|(name, line)| ((*name).into(), texts(line))).collect()
     };
     for (before, after) in sets.into_iter().flat_map(|before| sets.map(|after| (before, after))) {
         let mut indexes = owned(before);
-        let changes = IndexChange::between(
-            &owned(before).0.into_iter().collect(),
-            &owned(after).0.into_iter().collect(),
-        );
+        let changes = IndexChange::between(&indexes, &owned(after));
         assert_eq!(changes.is_empty(), before == after);
         for change in changes {
-            indexes.apply(IndexChange::of_command(&change.to_ping().unwrap()).unwrap());
+            IndexChange::of_command(&change.to_ping().unwrap()).unwrap().apply_to(&mut indexes);
         }
         assert_eq!(indexes, owned(after));
     }

@@ -24,12 +24,7 @@ pub(super) fn set(
     let own = Arc::make_mut(state.indexes.entry(tenant).or_default());
     match definition {
         Some(definition) => own.insert(name, definition),
-        None => {
-            own.remove(name);
-            for alias in own.aliases_of(name) {
-                own.remove(&alias);
-            }
-        }
+        None => own.remove(name),
     }
     state.indexes.retain(|_, own| !own.is_empty());
     Ok(Outcome::Done)

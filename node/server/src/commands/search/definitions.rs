@@ -15,8 +15,23 @@ const NEXT_DOCUMENTS: [&str; 7] = ["*", "NOCONTENT", "LIMIT", "0", "100000", "TI
 
 const DELETIONS_PER_CALL: usize = 1024;
 
+pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
+    // The others look an index up on this node, while FT.CREATE reads only the committed metadata.
+    if request.spec.id != CommandId::FtCreate {
+        wait_for_definitions(request).await?;
+    }
+    match request.spec.id {
+        CommandId::FtCreate => create(request).await,
+        CommandId::FtAlter => alter(request).await,
+        CommandId::FtDropindex => drop_index(request).await,
+        CommandId::FtAliasadd | CommandId::FtAliasupdate => set_alias(request).await,
+        CommandId::FtAliasdel => remove_alias(request).await,
+        _ => Ok(list(request)),
+    }
+}
+
 /// `FT.CREATE index [option ...] SCHEMA field ...`
-pub(super) async fn create(request: &Request<'_>) -> Result<Reply, Error> {
+async fn create(request: &Request<'_>) -> Result<Reply, Error> {
     if request.session.database() != Database::FIRST {
         return Err(Error::Raw("Cannot create index on db != 0".to_owned()));
     }
@@ -30,8 +45,7 @@ pub(super) async fn create(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// `FT.ALTER index SCHEMA ADD field ...`
-pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
-    wait_for_definitions(request).await?;
+async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
     let (name, _) = open(request, &request.args[1])?;
     let added = match &request.args[2..] {
         [schema, add, fields @ ..] if is_keyword(schema, "SCHEMA") && is_keyword(add, "ADD") => {
@@ -52,8 +66,7 @@ pub(super) async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// `FT.DROPINDEX index [DD]`. The documents are deleted first, so that the command can be repeated after a failure.
-pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
-    wait_for_definitions(request).await?;
+async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
     let (name, _) = open(request, &request.args[1])?;
     match &request.args[2..] {
         [] => {}
@@ -70,8 +83,7 @@ pub(super) async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// `FT.ALIASADD alias index` and `FT.ALIASUPDATE alias index`
-pub(super) async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
-    wait_for_definitions(request).await?;
+async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
     let (name, _) = open(request, &request.args[2])?;
     ensure_may_change_alias(request)?;
     change(request, &request.args[1], |current| match current.map(index_alias::target) {
@@ -85,8 +97,7 @@ pub(super) async fn set_alias(request: &Request<'_>) -> Result<Reply, Error> {
 }
 
 /// `FT.ALIASDEL alias`
-pub(super) async fn remove_alias(request: &Request<'_>) -> Result<Reply, Error> {
-    wait_for_definitions(request).await?;
+async fn remove_alias(request: &Request<'_>) -> Result<Reply, Error> {
     ensure_may_change_alias(request)?;
     change(request, &request.args[1], |current| match current.and_then(index_alias::target) {
         Some(_) => Ok(None),
@@ -127,11 +138,10 @@ async fn next_documents(request: &Request<'_>, args: &[Bytes]) -> Result<Results
 }
 
 /// `FT._LIST`
-pub(super) async fn list(request: &Request<'_>) -> Result<Reply, Error> {
-    wait_for_definitions(request).await?;
+fn list(request: &Request<'_>) -> Reply {
     let all = request.server.context.engine.indexes.of(request.session.tenant());
     let visible = all.keys().filter(|name| open(request, name.as_bytes()).is_ok());
-    Ok(Reply::Set(visible.map(|name| Reply::bulk(name.to_string())).collect()))
+    Reply::Set(visible.map(|name| Reply::bulk(name.to_string())).collect())
 }
 
 /// Drops the client's indexes if the request was a FLUSHALL, or a FLUSHDB of their database. Redis does that too, and test

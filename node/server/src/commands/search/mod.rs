@@ -25,12 +25,13 @@ use std::sync::Arc;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
-        CommandId::FtCreate => definitions::create(request).await,
-        CommandId::FtAlter => definitions::alter(request).await,
-        CommandId::FtDropindex => definitions::drop_index(request).await,
-        CommandId::FtAliasadd | CommandId::FtAliasupdate => definitions::set_alias(request).await,
-        CommandId::FtAliasdel => definitions::remove_alias(request).await,
-        CommandId::FtList => definitions::list(request).await,
+        CommandId::FtCreate
+        | CommandId::FtAlter
+        | CommandId::FtDropindex
+        | CommandId::FtAliasadd
+        | CommandId::FtAliasupdate
+        | CommandId::FtAliasdel
+        | CommandId::FtList => definitions::run(request).await,
         CommandId::FtInfo => coordinator::retry(request, || info(request)).await,
         CommandId::FtSearch => coordinator::retry(request, || search(request)).await,
         CommandId::FtAggregate => coordinator::retry(request, || aggregate(request)).await,
