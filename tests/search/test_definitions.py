@@ -87,6 +87,26 @@ def test_one_of_several_concurrent_drops_succeeds(node):
             assert sorted(str(drop.exception() or "") for drop in drops) == ["", *["Unknown Index name"] * 5]
 
 
+def test_a_drop_spares_the_documents_of_another_index_that_takes_its_name(standalone):
+    client = standalone.client
+    # DD deletes 100,000 documents after each search, so it has to search again.
+    documents = 200_000
+    client.execute_command("FT.CREATE notes PREFIX 1 old: SCHEMA n NUMERIC")
+    for first in range(0, documents, 10_000):
+        client.eval("for i = ARGV[1], ARGV[1] + 9999 do redis.call('HSET', 'old:' .. i, 'n', i) end", 0, first)
+    client.hset("new:1", "n", 1)
+    with ThreadPoolExecutor() as pool:
+        drop = pool.submit(standalone.connect().execute_command, "FT.DROPINDEX notes DD")
+        while client.dbsize() > documents and not drop.done():
+            pass
+        # The other drop may have ended already.
+        with suppress(redis.ResponseError):
+            client.execute_command("FT.DROPINDEX notes")
+        client.execute_command("FT.CREATE notes PREFIX 1 new: SCHEMA n NUMERIC")
+    assert client.exists("new:1")
+    assert str(drop.exception() or "") in ("", "Unknown Index name")
+
+
 def test_a_node_that_resumes_does_not_deny_a_new_index(cluster):
     connections = [cluster[2].connect().connection_pool.get_connection() for _ in range(2)]
     with cluster[2].paused():

@@ -159,6 +159,12 @@ impl LocalIndex {
         })
     }
 
+    /// Returns true if both are the same index, although one may have more fields. An index that was dropped and created again with
+    /// other prefixes is another one.
+    pub fn is_version_of(&self, other: &LocalIndex) -> bool {
+        self.subscription.id == other.subscription.id
+    }
+
     fn is_settled(&self) -> bool {
         self.subscription.revision <= self.settled_revision.load(Relaxed)
     }

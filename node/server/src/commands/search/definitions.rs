@@ -4,6 +4,7 @@ use super::{authorize, coordinator, open, unknown_index, wait_for_definitions};
 use crate::commands::{Request, is_keyword, replication::ensure_not_following};
 use crate::{error::Error, proxy};
 use bytes::Bytes;
+use predis_engine::LocalIndex;
 use predis_meta::{Action, ClusterState};
 use predis_resp::{CommandId, KeyFlag, Reply};
 use predis_search::{Results, Schema, Search};
@@ -67,12 +68,12 @@ async fn alter(request: &Request<'_>) -> Result<Reply, Error> {
 
 /// `FT.DROPINDEX index [DD]`. The documents are deleted first, so that the command can be repeated after a failure.
 async fn drop_index(request: &Request<'_>) -> Result<Reply, Error> {
-    let (name, _) = open(request, &request.args[1])?;
+    let (name, index) = open(request, &request.args[1])?;
     match &request.args[2..] {
         [] => {}
         // Older versions of redis-py send an empty argument in place of DD.
         [option] if option.is_empty() => {}
-        [option] if is_keyword(option, "DD") => delete_documents(request, &name).await?,
+        [option] if is_keyword(option, "DD") => delete_documents(request, &name, &index).await?,
         _ => return Err(Error::Syntax),
     }
     change(request, name.as_bytes(), |current| match current {
@@ -115,10 +116,10 @@ fn ensure_may_change_alias(request: &Request<'_>) -> Result<(), Error> {
 }
 
 /// `name` is the index's own, because an alias may be switched to another index meanwhile.
-async fn delete_documents(request: &Request<'_>, name: &str) -> Result<(), Error> {
+async fn delete_documents(request: &Request<'_>, name: &str, index: &LocalIndex) -> Result<(), Error> {
     let args: Vec<Bytes> = once(name.to_owned().into()).chain(NEXT_DOCUMENTS.map(Bytes::from)).collect();
     loop {
-        let results = coordinator::retry(request, || next_documents(request, &args)).await?;
+        let results = coordinator::retry(request, || next_documents(request, index, &args)).await?;
         for hits in results.hits.chunks(DELETIONS_PER_CALL) {
             let unlink = coordinator::command_on("UNLINK", hits);
             if let Reply::Error(line) = proxy::call_split(request.server, request.session, &unlink).await {
@@ -131,8 +132,16 @@ async fn delete_documents(request: &Request<'_>, name: &str) -> Result<(), Error
     }
 }
 
-async fn next_documents(request: &Request<'_>, args: &[Bytes]) -> Result<Results, Error> {
+/// Searches the latest version of an index. Fails if another index has taken its name, whose documents must stay.
+async fn next_documents(
+    request: &Request<'_>,
+    dropped: &LocalIndex,
+    args: &[Bytes],
+) -> Result<Results, Error> {
     let (_, index) = open(request, &args[0])?;
+    if !index.is_version_of(dropped) {
+        return Err(unknown_index(request, &args[0]));
+    }
     authorize(request, &index.schema, KeyFlag::Delete)?;
     coordinator::search(request, &index, &Search::parse(&index.schema, &args[1..])?, args).await
 }
