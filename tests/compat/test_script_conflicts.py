@@ -5,6 +5,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import pairwise
 
 import pytest
 import redis
@@ -111,6 +112,28 @@ def test_what_reaches_an_undeclared_key_of_its_slot_waits_for_that_key(cluster, 
         assert not wait([reply], timeout=0.5).done
         holder.must("PARTITION", "UNLOCK")
         assert reply.result() in (1, [None])
+
+
+@pytest.mark.parametrize("declares_all_keys", [False, True])
+def test_no_script_starves_while_many_compete_for_one_key(cluster, declares_all_keys):
+    """As in a job queue, all scripts declare the same key. If it is the only one, they are forwarded to its primary."""
+    clients, total_runs = 32, 800
+    keys = one_key_per_node(cluster)
+    script = "for i = 1, 60 do redis.call('GET', ARGV[i % #ARGV + 1]) end return redis.call('INCR', KEYS[1])"
+    declared = ["runs", *keys] if declares_all_keys else ["runs"]
+
+    def compete(number):
+        """Returns the most scripts that have run between two of this client's."""
+        client = cluster[number % 3].connect()
+        runs = [0]
+        while runs[-1] < total_runs:
+            runs.append(client.eval(script, len(declared), *declared, *keys))
+        return max(later - earlier for earlier, later in pairwise(runs))
+
+    with ThreadPoolExecutor(clients) as pool:
+        longest_waits = sorted(pool.map(compete, range(clients)))
+    print(longest_waits)
+    assert longest_waits[-1] <= 4 * clients
 
 
 def test_a_woken_move_waits_for_its_destination(cluster):

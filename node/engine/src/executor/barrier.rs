@@ -7,7 +7,7 @@ use super::{Executor, Rejection};
 use crate::{
     lease::LeaseStatus,
     memory::PendingEviction,
-    partitions::{LockedPartition, Partition, Partitions},
+    partitions::{LockedPartition, MAX_SHARED_WAIT_US, Partition, Partitions},
     replication::WriteDelay,
 };
 use predis_replica::{Decision, PrimaryStream, Switchover, may_reply};
@@ -303,6 +303,7 @@ impl Executor {
     ///
     /// # Errors
     /// [`Rejection::Busy`] if a script holds the partition for too long, and [`Rejection::TryAgain`] if a switchover does.
+    /// [`Rejection::WouldBlock`] if a shared connection has waited too long for locks, which may each have been short.
     pub async fn wait_for_partition(
         &self,
         id: PartitionId,
@@ -326,9 +327,15 @@ impl Executor {
                     {
                         return Ok(());
                     }
+                    let now_us = self.partitions.clock.mono_us();
+                    if !may_block
+                        && !locked.locks.is_empty()
+                        && now_us >= since_us.saturating_add(MAX_SHARED_WAIT_US)
+                    {
+                        return Err(Rejection::WouldBlock);
+                    }
                     // Only a retry can tell whether the request's own key is still locked, or whether it needs more replicas.
-                    let deadline_us = self.partitions.clock.mono_us() + LOCK_POLL.as_micros() as u64;
-                    Some((deadline_us, Ok(())))
+                    Some((now_us + LOCK_POLL.as_micros() as u64, Ok(())))
                 }
                 // The retry tells the client to use another connection if the script is still running then.
                 LockedPartition { script: Some(script), .. } if !may_block => {

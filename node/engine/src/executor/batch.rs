@@ -448,11 +448,15 @@ impl<'e> Batch<'e> {
             locked.admit_lock_owner(&mut state.hold);
         } else if state.hold == Hold::Open {
             let now_us = partitions.clock.mono_us();
+            let must_wait =
+                self.effects.tentative.as_ref().is_none_or(|tentative| !tentative.starts_despite_locks);
             for blocker in locked.locks.blockers(None, self.caller.tenant, scope, now_us) {
                 if !self.caller.may_block && blocker.is_long(now_us) {
                     return Err(Rejection::WouldBlock);
                 }
-                state.hold = Hold::Wait;
+                if must_wait {
+                    state.hold = Hold::Wait;
+                }
             }
             if let Some(tentative) = &mut self.effects.tentative {
                 tentative.foreign_locks = locked.locks.in_slots_of(self.caller.tenant, scope);

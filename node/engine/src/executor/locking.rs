@@ -4,11 +4,12 @@
 //! acquire -> call -> acquire further keys -> call -> ... -> undo, if the transaction has to give way -> release
 //! ```
 //! Between requests, the locks expire unless they are renewed, so a coordinator that goes silent blocks nobody for long. Blocked
-//! clients are served only at the release, so they see no intermediate state.
+//! clients are served only at the release, so they see no intermediate state. Of the transactions with an age that wait for a lock, the
+//! oldest gets it.
 
 use super::{Executor, Rejection, barrier::LOCK_POLL, operation::Operation};
 use crate::{
-    partitions::{Caller, LockLease, LockScope, LockSet, LockTarget, Partitions},
+    partitions::{Caller, LockLease, LockScope, LockSet, LockTarget, Partition, Partitions},
     replication::{Outbox, Replication, Tentative},
 };
 use predis_policy::Pool;
@@ -31,7 +32,7 @@ pub type LockRequest = BTreeMap<PartitionId, LockSet>;
 /// Why a lock was not granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockError {
-    /// An older transaction holds it. To wait for that one while holding other locks could deadlock.
+    /// An older transaction holds it, or is next in line for it. To wait for that one while holding other locks could deadlock.
     HeldByOlder,
     /// [`Rejection::TryAgain`] if it was not free in time for another reason, and [`Rejection::ClusterDown`] if earlier locks have
     /// been lost. Otherwise see [`Rejection`].
@@ -75,6 +76,26 @@ struct UndoableWrites {
 impl Drop for UndoableWrites {
     fn drop(&mut self) {
         self.pool.release(self.charged_bytes);
+    }
+}
+
+/// A transaction's place among those that wait for locks in a partition. It is given up when this is dropped.
+struct QueuePlace<'a> {
+    partition: &'a Partition,
+    lease: &'a Arc<LockLease>,
+}
+
+impl<'a> QueuePlace<'a> {
+    fn new(partition: &'a Partition, lease: &'a Arc<LockLease>, scope: &LockScope) -> QueuePlace<'a> {
+        partition.lock().locks.enqueue(lease, scope);
+        QueuePlace { partition, lease }
+    }
+}
+
+impl Drop for QueuePlace<'_> {
+    /// Younger waiters are not woken, because the lock is rarely free then, and they poll anyway.
+    fn drop(&mut self) {
+        self.partition.lock().locks.dequeue(self.lease);
     }
 }
 
@@ -230,6 +251,7 @@ impl Executor {
         deadline_us: u64,
     ) -> Result<Epoch, LockError> {
         let partition = self.partitions.get(id).ok_or(Rejection::ClusterDown)?;
+        let mut place = None;
         loop {
             // Subscribe before checking the partition, so that a release in between is not missed.
             let mut released = pin!(partition.released.notified());
@@ -243,9 +265,15 @@ impl Executor {
                 }
                 result => return result,
             }
+            if held.can_undo() {
+                place.get_or_insert_with(|| QueuePlace::new(partition, &held.lease, scope));
+            }
             let _ =
                 tokio::time::timeout(LOCK_POLL.min(Duration::from_micros(deadline_us - now_us)), released)
                     .await;
+            // The same release has woken the commands that take no locks. They go first, or a key that passes from one transaction
+            // to the next would never be free for them.
+            tokio::task::yield_now().await;
         }
     }
 
@@ -278,6 +306,10 @@ impl Executor {
         match locked.locks.blockers(Some(lease), lease.tenant, scope, now_us).map(|other| other.age).min() {
             Some(oldest) if held.can_undo() && oldest <= lease.age => return Err(LockError::HeldByOlder),
             Some(_) => return Err(Rejection::Wait.into()),
+            // A transaction that has entered the partition may hold what the older one waits for.
+            None if !entered.contains_key(&id) && locked.locks.has_older_waiter(lease, scope) => {
+                return Err(LockError::HeldByOlder);
+            }
             None => {}
         }
         if entered.entry(id).or_insert(HeldPartition { epoch, owes_wakeups: false }).epoch != epoch {

@@ -24,6 +24,10 @@ use predis_types::{
 };
 use std::sync::Arc;
 
+/// How long a script that may leave its slot waits for its declared keys to be free. Such waits end in no particular order, so it then
+/// starts anyway, and becomes a transaction with a place in the queue when it uses a locked key.
+const MAX_UNORDERED_WAIT_US: u64 = 20_000;
+
 /// Further reads of a transaction are rejected once its replies exceed this size, because all of them are buffered at once.
 const MAX_REPLY_BYTES: usize = 256 << 20;
 
@@ -192,6 +196,7 @@ impl Executor {
         let is_part = locked_in.is_some();
         let is_tentative = undo_in.is_some()
             || !is_part && transaction.has_script() && may_leave_slot(&caller, transaction.host);
+        let is_single_command = !is_part && commands.len() == 1 && transaction.watched.is_empty();
         let scope = || if is_part { LockScope::nothing() } else { transaction.scope(is_tentative) };
         let new_batch = |now_us| match locked_in {
             Some(epoch) => self.batch_under_locks(caller, epoch),
@@ -210,9 +215,10 @@ impl Executor {
         let mut guard = SuspendGuard { batch: new_batch(started_us), partition };
         let batch = &mut guard.batch;
         batch.effects.tentative = undo_in.map(|held| held.lend(partition));
+        let mut starts_despite_locks = false;
         let result = loop {
             if is_tentative {
-                batch.effects.tentative.get_or_insert_default();
+                batch.effects.tentative.get_or_insert_default().starts_despite_locks = starts_despite_locks;
             }
             batch.effects.on_behalf_of = on_behalf_of;
             let is_unlocked =
@@ -243,7 +249,9 @@ impl Executor {
                         self.wait_for_partition(partition, started_us, caller.may_block).await?;
                     }
                     // The old batch's time and lease are out of date after the wait.
-                    let stale = std::mem::replace(batch, new_batch(self.partitions.clock.mono_us()));
+                    let now_us = self.partitions.clock.mono_us();
+                    let stale = std::mem::replace(batch, new_batch(now_us));
+                    starts_despite_locks = is_single_command && now_us >= started_us + MAX_UNORDERED_WAIT_US;
                     batch.effects.tentative = stale.effects.tentative.filter(|_| undo_in.is_some());
                 }
                 result => break result,

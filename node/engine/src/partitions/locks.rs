@@ -1,4 +1,4 @@
-//! The locks that transactions across slots hold in one partition.
+//! The locks that transactions across slots hold in one partition, and those that they wait for.
 
 use super::lock_targets::{LockScope, LockSet, LockTarget};
 use super::partition::MAX_SHARED_WAIT_US;
@@ -58,16 +58,25 @@ impl LockLease {
     }
 }
 
-/// The locks of one transaction. Even without targets, it keeps the partition from being switched over.
-struct Holder {
+/// The locks that one transaction holds or waits for.
+struct Claim {
     lease: Arc<LockLease>,
     targets: LockSet,
+}
+
+impl Claim {
+    fn overlaps(&self, tenant: TenantId, scope: &LockScope) -> bool {
+        self.lease.tenant == tenant && scope.0.iter().any(|target| self.targets.overlaps(target))
+    }
 }
 
 /// The locks in one partition. Broken locks stay listed until their owner releases them.
 #[derive(Default)]
 pub(crate) struct LockTable {
-    holders: Vec<Holder>,
+    /// Even without targets, a holder keeps the partition from being switched over.
+    holders: Vec<Claim>,
+    /// The transactions with an age that wait for locks. They hold back only younger transactions.
+    queue: Vec<Claim>,
     /// How many victims in a row eviction has had to keep, because they were locked.
     pub(crate) kept_victims: u8,
 }
@@ -86,11 +95,10 @@ impl LockTable {
         scope: &'a LockScope,
         now_us: u64,
     ) -> impl Iterator<Item = &'a LockLease> {
-        let blocks = move |Holder { lease, targets }: &&Holder| {
-            lease.tenant == tenant
-                && own.is_none_or(|own| !Arc::ptr_eq(own, lease))
-                && scope.0.iter().any(|target| targets.overlaps(target))
-                && !lease.break_if_expired(now_us)
+        let blocks = move |holder: &&Claim| {
+            own.is_none_or(|own| !Arc::ptr_eq(own, &holder.lease))
+                && holder.overlaps(tenant, scope)
+                && !holder.lease.break_if_expired(now_us)
                 && !planted::active(Bug::SlotLocksIgnored)
         };
         self.holders.iter().filter(blocks).map(|holder| &*holder.lease)
@@ -137,10 +145,26 @@ impl LockTable {
     /// Like [`LockTable::targets`], but enters the partition if necessary. Only targets without blockers may be added.
     pub(crate) fn targets_mut(&mut self, lease: &Arc<LockLease>) -> &mut LockSet {
         let index = self.position(lease).unwrap_or_else(|| {
-            self.holders.push(Holder { lease: lease.clone(), targets: LockSet::default() });
+            self.holders.push(Claim { lease: lease.clone(), targets: LockSet::default() });
             self.holders.len() - 1
         });
         &mut self.holders[index].targets
+    }
+
+    /// Records that a transaction waits for a scope, until [`LockTable::dequeue`].
+    pub(crate) fn enqueue(&mut self, lease: &Arc<LockLease>, scope: &LockScope) {
+        let mut targets = LockSet::default();
+        scope.0.iter().for_each(|target| targets.insert(target.clone()));
+        self.queue.push(Claim { lease: lease.clone(), targets });
+    }
+
+    pub(crate) fn dequeue(&mut self, lease: &Arc<LockLease>) {
+        self.queue.retain(|waiter| !Arc::ptr_eq(&waiter.lease, lease));
+    }
+
+    /// Returns true if an older transaction waits for a part of a scope.
+    pub(crate) fn has_older_waiter(&self, lease: &LockLease, scope: &LockScope) -> bool {
+        self.queue.iter().any(|waiter| waiter.lease.age < lease.age && waiter.overlaps(lease.tenant, scope))
     }
 
     /// Releases a transaction's locks.

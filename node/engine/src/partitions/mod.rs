@@ -41,7 +41,7 @@ pub(super) use lock_targets::LockScope;
 pub use lock_targets::{LockSet, LockTarget};
 pub(super) use locks::{LockLease, LockTable};
 pub(super) use log_usage::LogTotals;
-pub(super) use partition::{LockedPartition, Partition, PartitionGuard};
+pub(super) use partition::{LockedPartition, MAX_SHARED_WAIT_US, Partition, PartitionGuard};
 pub(super) use table::NodeEnvironment;
 pub(super) use throttle::WriteThrottle;
 pub(super) use timestamp::Timestamp;

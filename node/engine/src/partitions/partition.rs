@@ -23,9 +23,9 @@ use tokio::sync::Notify;
 /// another thread.
 const MAX_WORKER_BLOCK: Duration = Duration::from_millis(5);
 
-/// How long a script may delay a connection that many callers share. For a shorter one, waiting is cheaper than giving each caller
-/// a connection of its own.
-pub(super) const MAX_SHARED_WAIT_US: u64 = 20_000;
+/// How long scripts and locks may delay a connection that many callers share. A shorter wait is cheaper than giving each caller a
+/// connection of its own.
+pub(crate) const MAX_SHARED_WAIT_US: u64 = 20_000;
 
 /// How much longer background work waits for a partition's lock before it skips the partition.
 const BACKGROUND_LOCK_TIMEOUT: Duration = Duration::from_millis(250);

@@ -13,6 +13,9 @@ pub(crate) struct Tentative {
     pub(crate) outbox: Outbox,
     /// What transactions have locked in a script's slot. They can add nothing while the script occupies the partition.
     pub(crate) foreign_locks: LockSet,
+    /// Whether the operation starts although its declared keys are locked. It must be a single script, because only a script's calls
+    /// are checked against `foreign_locks`.
+    pub(crate) starts_despite_locks: bool,
 }
 
 /// Published messages and keyspace notifications, which wait until their script can no longer be undone.

@@ -136,20 +136,44 @@ fn a_switchover_waits_for_the_commit_and_a_failover_voids_the_lock() {
     assert_eq!(part.commit(&rig, locks), Err(Rejection::Interrupted));
 }
 
+fn request_for(key: &[u8]) -> LockRequest {
+    let mut request = LockRequest::new();
+    request.entry(PARTITION).or_default().insert(LockTarget::key(key));
+    request
+}
+
+fn try_acquire(rig: &Rig, locks: &HeldLocks, key: &[u8]) -> Result<(), LockError> {
+    finished(rig.engine.executor.acquire(locks, &request_for(key), Duration::ZERO))
+}
+
 #[test]
 fn only_the_younger_of_two_transactions_gives_way() {
     let rig = Rig::new(1);
     let [older, younger] = [1, 2].map(|age| rig.engine.executor.new_locks(TENANT, LIFETIME, Some(age)));
     Part::of(&["SET a 1"]).call(&rig, &older).unwrap();
     Part::of(&["SET b 1"]).call(&rig, &younger).unwrap();
-    let acquire = |locks, key: &[u8]| {
-        let mut request = LockRequest::new();
-        request.entry(PARTITION).or_default().insert(LockTarget::key(key));
-        finished(rig.engine.executor.acquire(locks, &request, Duration::ZERO))
-    };
     assert_eq!(Part::of(&["GET b"]).call(&rig, &older), Err(CallError::NotLocked));
-    assert_eq!(acquire(&older, b"b"), Err(Rejection::TryAgain.into()));
-    assert_eq!(acquire(&younger, b"a"), Err(LockError::HeldByOlder));
+    assert_eq!(try_acquire(&rig, &older, b"b"), Err(Rejection::TryAgain.into()));
+    assert_eq!(try_acquire(&rig, &younger, b"a"), Err(LockError::HeldByOlder));
+}
+
+#[tokio::test]
+async fn a_released_lock_is_kept_for_the_oldest_waiter() {
+    let rig = Rig::new(1);
+    let locks_of = |age| rig.engine.executor.new_locks(TENANT, LIFETIME, Some(age));
+    let holder = locks_of(1);
+    try_acquire(&rig, &holder, b"a").unwrap();
+    let waiter = locks_of(3);
+    let request = request_for(b"a");
+    let mut waiting = Box::pin(rig.engine.executor.acquire(&waiter, &request, LIFETIME));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    drop(holder);
+
+    assert_eq!(try_acquire(&rig, &locks_of(4), b"a"), Err(LockError::HeldByOlder));
+    assert_eq!(try_acquire(&rig, &locks_of(4), b"b"), Ok(()), "other keys stay free");
+    assert_eq!(try_acquire(&rig, &locks_of(2), b"a"), Ok(()), "an older transaction goes first");
+    drop(waiting);
+    assert_eq!(try_acquire(&rig, &locks_of(4), b"a"), Ok(()), "a waiter that has gone holds nobody back");
 }
 
 #[tokio::test]

@@ -595,7 +595,11 @@ impl<'p> Pipeline<'p> {
             self.unserved.push(partition);
             return Ok(());
         }
-        let error = if rejection == Rejection::Busy { Error::Busy } else { Error::TryAgain };
+        let error = match rejection {
+            Rejection::Busy => Error::Busy,
+            Rejection::WouldBlock => Error::WouldBlock,
+            _ => Error::TryAgain,
+        };
         self.reject_next(lookup(self.requests.get(self.next)).ok(), partition, error).await
     }
 

@@ -10,7 +10,7 @@ use crate::{
     scripts::{ClientHost, ScriptIdentity},
 };
 use predis_access::Identity;
-use predis_engine::{Batch, KeyCommand, ReplyBarrier, SuspendedScript};
+use predis_engine::{Batch, KeyCommand, Rejection, ReplyBarrier, SuspendedScript};
 use predis_resp::CommandSpec;
 use predis_shard::Request;
 use std::{
@@ -89,6 +89,8 @@ impl<'p> Pipeline<'p> {
                 });
                 Continue(())
             }
+            // Outside a batch, a script that waits for locks gets its turn.
+            Err(Rejection::Wait) => unbatched(),
             Err(rejection) if session.listener == ListenerKind::Proxy && !rejection.was_executed() => {
                 unbatched()
             }

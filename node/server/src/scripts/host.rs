@@ -3,16 +3,14 @@
 use super::node_commands;
 use crate::access::{CommandContext, NoPermission};
 use crate::{Server, clients::session::Session, error::Error, transaction};
+use futures_util::future::BoxFuture;
 use predis_access::Identity;
 use predis_acl::Resolved;
 use predis_engine::{
-    Escalation, OwnedCommand, ScriptCall, ScriptCoordinator, TransactionEvent, TransactionHost,
+    Escalation, OwnedCommand, Rejection, ScriptCall, ScriptCoordinator, TransactionEvent, TransactionHost,
 };
 use predis_resp::{CommandId, CommandSpec, Reply, lookup};
-use std::{
-    pin::Pin,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 /// The client's identity at a script's first call. It authorizes all later calls too, so that changing a user cuts no script short.
 pub(crate) type ScriptIdentity = OnceLock<Option<Arc<Identity>>>;
@@ -39,7 +37,7 @@ impl TransactionHost for ClientHost<'_> {
         self.server.record_transaction_event(self.session, event);
     }
 
-    fn execute_on_node(&self, command: OwnedCommand) -> Pin<Box<dyn Future<Output = Reply> + Send>> {
+    fn execute_on_node(&self, command: OwnedCommand) -> BoxFuture<'static, Reply> {
         Box::pin(node_commands::execute(self.server.clone(), self.session.clone(), command))
     }
 
@@ -75,10 +73,7 @@ impl TransactionHost for ClientHost<'_> {
 }
 
 impl ScriptCoordinator for ClientHost<'_> {
-    fn take_over(
-        &self,
-        escalation: Escalation,
-    ) -> Pin<Box<dyn Future<Output = Option<Vec<Reply>>> + Send + '_>> {
+    fn take_over(&self, escalation: Escalation) -> BoxFuture<'_, Result<Option<Vec<Reply>>, Rejection>> {
         Box::pin(transaction::interactive::take_over(self.server, self.session, escalation))
     }
 }

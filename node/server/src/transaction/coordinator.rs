@@ -9,7 +9,7 @@
 
 use super::{
     link::{Claim, Client, Link},
-    locking::{Backoff, Failure, MAX_LOCK_WAIT},
+    locking::{Backoff, Failure, MAX_LOCK_WAIT, MAX_SHARED_LOCK_WAIT},
     participant::Writes,
 };
 use crate::{error::Error, stats::CrossSlotUsage};
@@ -51,7 +51,8 @@ impl<'a> Coordinator<'a> {
         );
         let began = Instant::now();
         self.links = claims.into_iter().map(|(node, claim)| Link::new(self.client, node, claim)).collect();
-        let result = lock_in_order(&mut self.links).await;
+        let max_wait = if self.client.session.may_block() { MAX_LOCK_WAIT } else { MAX_SHARED_LOCK_WAIT };
+        let result = lock_in_order(&mut self.links, max_wait).await;
         self.usage.lock_wait += began.elapsed();
         result
     }
@@ -118,7 +119,7 @@ impl<'a> Coordinator<'a> {
     }
 }
 
-async fn lock_in_order(mut unlocked: &mut [Link<'_>]) -> Result<(), Failure> {
+async fn lock_in_order(mut unlocked: &mut [Link<'_>], max_wait: Duration) -> Result<(), Failure> {
     while !unlocked.is_empty() {
         let mut attempts = Vec::with_capacity(unlocked.len());
         for link in unlocked.iter_mut() {
@@ -134,7 +135,7 @@ async fn lock_in_order(mut unlocked: &mut [Link<'_>]) -> Result<(), Failure> {
         let Some(index) = first_contended else { break };
         let (earlier, later) = unlocked.split_at_mut(index + 1);
         unlock_all(later, Writes::Keep).await;
-        earlier[index].lock(MAX_LOCK_WAIT).await?;
+        earlier[index].lock(max_wait).await?;
         unlocked = later;
     }
     Ok(())

@@ -13,11 +13,18 @@ const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.
 pub(super) const MAX_LOCK_WAIT: Duration = Duration::from_millis(100);
 
+/// The same on a connection that many callers share. A script that needs longer is sent again on a connection of its own.
+pub(super) const MAX_SHARED_LOCK_WAIT: Duration = Duration::from_millis(5);
+
 /// The pause before the second attempt. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 
 /// The longest pause between attempts. A transaction that waits for a long command holds no locks during its pauses.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
+
+/// The longest pause of a transaction that is in line behind older ones. It cannot take its turn during a pause, so longer ones would
+/// starve those that have waited longest.
+const MAX_QUEUED_BACKOFF: Duration = Duration::from_millis(8);
 
 /// How long a transaction is still retried after its node has begun to stop.
 const STOP_RETRY_TIME: Duration = Duration::from_secs(1);
@@ -68,7 +75,7 @@ pub(super) enum Failure {
     WatchChanged,
     /// Another transaction, a long command or a switchover holds a key.
     Contended,
-    /// An older transaction holds a key.
+    /// An older transaction holds a key, or is next in line for it.
     HeldByOlder,
     /// A call was not executed, because it needs a lock that was not free.
     NotLocked,
@@ -155,6 +162,9 @@ impl Backoff {
     ) -> Result<(), Failure> {
         let must_stop = session.is_stopping()
             && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_RETRY_TIME;
+        if matches!(failure, Failure::HeldByOlder) {
+            self.pause = self.pause.min(MAX_QUEUED_BACKOFF);
+        }
         match failure {
             _ if must_stop || session.is_killed() => return Err(failure),
             // As in Redis, a client waits for other clients' commands however long they take.

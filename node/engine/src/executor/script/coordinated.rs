@@ -17,22 +17,20 @@ use crate::{
     replication::{EffectBuffer, EffectForms, Outbox},
 };
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use predis_resp::{CommandSpec, Flag, Reply};
 use predis_script::{Flags, Input, Machine, Program, Step};
 use predis_shard::Shard;
 use predis_types::{Database, PartitionId, TenantId, lock};
-use std::{
-    pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// Takes over scripts that use keys outside their slot.
 pub trait ScriptCoordinator: Sync {
     /// Executes the commands across slots. Returns one RESP3 reply for each, or `None` if a watched key has changed.
-    fn take_over(
-        &self,
-        escalation: Escalation,
-    ) -> Pin<Box<dyn Future<Output = Option<Vec<Reply>>> + Send + '_>>;
+    ///
+    /// # Errors
+    /// [`Rejection::WouldBlock`] if the unit would have to wait for locks on a shared connection. It has had no effect then.
+    fn take_over(&self, escalation: Escalation) -> BoxFuture<'_, Result<Option<Vec<Reply>>, Rejection>>;
 }
 
 /// A script that has left its slot, or its whole transaction. None of it has had any effect.
@@ -136,7 +134,7 @@ impl Executor {
         }
         // Each node checks its lease for its own calls. This one may stop and give its lease up before the coordinator is done.
         batch.confirm_lease();
-        Ok(host.coordinator().ok_or(Rejection::TryAgain)?.take_over(unit).await)
+        host.coordinator().ok_or(Rejection::TryAgain)?.take_over(unit).await
     }
 
     /// Ends the script in a VM whose latest step was `step`, and returns the VM to the pool.

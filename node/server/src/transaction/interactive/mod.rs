@@ -34,7 +34,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use locks::AttemptLocks;
 use predis_engine::{
-    Caller, Escalation, LockRequest, LockSet, LockTarget, Outbox, OwnedCommand, TransactionEvent,
+    Caller, Escalation, LockRequest, LockSet, LockTarget, Outbox, OwnedCommand, Rejection, TransactionEvent,
     TransactionHost, TransactionReplies, WatchVersion,
 };
 use predis_meta::KEY_LOCKS_VERSION;
@@ -136,11 +136,14 @@ pub(crate) async fn take_over(
     server: &Arc<Server>,
     session: &Arc<Session>,
     escalation: Escalation,
-) -> Option<Vec<Reply>> {
+) -> Result<Option<Vec<Reply>>, Rejection> {
     let Escalation { commands, watched, caller } = escalation;
     let kind = if commands.len() > 1 || !watched.is_empty() { JobKind::Exec } else { JobKind::Command };
-    let result = run(server, session, caller, &Job { commands: &commands, watched: &watched, kind }).await;
-    result.unwrap_or_else(|error| Some(vec![Reply::from(error); commands.len()]))
+    match run(server, session, caller, &Job { commands: &commands, watched: &watched, kind }).await {
+        Ok(replies) => Ok(replies),
+        Err(Error::WouldBlock) => Err(Rejection::WouldBlock),
+        Err(error) => Ok(Some(vec![Reply::from(error); commands.len()])),
+    }
 }
 
 /// Executes a job, and returns its RESP3 replies, or `None` if a watched key has changed.
@@ -190,11 +193,14 @@ impl<'a> Interactive<'a> {
                 Ok(replies) => break Ok(Some(replies)),
                 Err(failure) => failure,
             };
+            // The scripts behind this one on a shared connection could not take their places in the queue while it waits.
+            let needs_own_connection = failure.is_conflict() && !self.caller.may_block;
             let retry = self.coordinator.prepare_retry(failure).await;
             if self.coordinator.may_restart {
                 self.outbox = Outbox::default();
             }
             match retry {
+                Ok(()) if needs_own_connection => break Err(Error::WouldBlock),
                 Ok(()) => self.caller.database = database,
                 Err(Failure::WatchChanged) => break Ok(None),
                 Err(failure) => break Err(failure.into_error(job.kind == JobKind::Exec)),
