@@ -42,6 +42,11 @@ const KEPT: &[(&str, u64, &str)] = &[
     ("full-memory", 950_194, "primaries kept shrinking for a full replica that had stopped reporting"),
     ("full-memory-idle-restart", 961_076, "primaries stayed capped for a replica that was gone"),
     ("all-stop", 965_008, "a stopping node did not save a replica whose admission was committed later"),
+    (
+        "region-one-link-back",
+        920_172,
+        "voters that had just heard from the leader denied its successor their votes",
+    ),
 ];
 
 #[test]

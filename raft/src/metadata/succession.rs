@@ -2,7 +2,10 @@
 
 use super::MetaRaft;
 use crate::types::{Fatal, Raft, TypeConfig};
-use openraft::{raft::VoteRequest, rt::WatchReceiver};
+use openraft::{
+    raft::{TransferLeaderRequest, VoteRequest},
+    rt::WatchReceiver,
+};
 use predis_io::Pending;
 use predis_proto::raft::{StandRequest, raft_client::RaftClient};
 use predis_types::NodeId;
@@ -26,8 +29,8 @@ impl MetaRaft {
     /// leader's crash. Proposals are rejected meanwhile. `to` names the voter, if it must be a particular one.
     pub fn transfer_leadership(&self, to: Option<NodeId>, timeout: Duration) -> Pending<'_, bool> {
         Box::pin(async move {
-            // Followers deny votes for this long after they last heard from a leader (leader stickiness). A yielding leader does not,
-            // so among three voters, it and its successor form a majority without waiting.
+            // Followers of earlier releases deny even a successor their votes for this long after they last heard from a leader (leader
+            // stickiness). A yielding leader does not, so among three voters, it and its successor form a majority without waiting.
             let stickiness = (self.members().0.len() > 3).then_some(self.network.timing.election_max);
             let transfer = async {
                 let seen = self.leadership();
@@ -84,16 +87,29 @@ impl MetaRaft {
         call.await.is_ok()
     }
 
-    /// Exempts a vote request from this leader's own stickiness while it is yielding. The candidate cannot claim that itself,
-    /// because members of earlier releases do not know the field.
+    /// Exempts a vote request from this leader's own stickiness while it is yielding. A candidate of an earlier
+    /// release cannot claim that itself.
     pub(crate) fn authorize_transfer(&self, request: &mut VoteRequest<TypeConfig>) {
         if self.is_yielding.load(SeqCst) {
             request.leadership_transfer_from = Some(self.raft.metrics().borrow_watched().vote);
         }
     }
 
+    /// Starts an election at the request of the leader of `term`, if this member still follows it. The vote requests name that leader,
+    /// so its other followers grant them although they have just heard from it.
+    pub(crate) async fn campaign_as_successor(&self, term: u64) {
+        let leader_vote = self.raft.metrics().borrow_watched().vote;
+        let request = TransferLeaderRequest::new(leader_vote, self.node().0, None);
+        if leader_vote.is_committed()
+            && leader_vote.leader_id().term == term
+            && let Err(error) = self.raft.handle_transfer_leader(request).await
+        {
+            tracing::debug!(%error, "this member cannot start an election");
+        }
+    }
+
     /// Starts an election if this member is still in `term`.
-    pub(crate) async fn campaign(&self, term: u64) {
+    pub(super) async fn campaign(&self, term: u64) {
         if self.leadership().term == term
             && let Err(error) = self.raft.trigger().elect(false).await
         {

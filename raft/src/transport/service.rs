@@ -128,7 +128,7 @@ impl raft_server::Raft for Service {
         self.check_cluster(&message.cluster)?;
         self.check_receiver(message.to)?;
         self.metadata.check_generation(&request)?;
-        self.metadata.campaign(message.term).await;
+        self.metadata.campaign_as_successor(message.term).await;
         Ok(Response::new(StandReply {}))
     }
 
