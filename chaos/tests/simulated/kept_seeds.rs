@@ -47,6 +47,11 @@ const KEPT: &[(&str, u64, &str)] = &[
         920_172,
         "voters that had just heard from the leader denied its successor their votes",
     ),
+    (
+        "region-stale-standby",
+        930_173,
+        "a short `lost-after` ended while the nodes of a returning home region were rejoining",
+    ),
 ];
 
 #[test]

@@ -28,6 +28,10 @@ use std::{collections::BTreeSet, time::Duration};
 /// How long a partition waits at least for a node that has stopped cleanly, and so has saved its keys.
 const CLEAN_STOP_WAIT: Duration = Duration::from_secs(60);
 
+/// How long a partition waits at least for a last holder once the first node of its home region has returned. The others need several
+/// round trips to another region before they rejoin.
+const HOME_RETURN_WAIT: Duration = Duration::from_secs(5);
+
 /// How long to wait for a member that is up but does not reply, because it may still be starting.
 const STARTUP_WAIT: Duration = Duration::from_secs(3);
 
@@ -227,7 +231,13 @@ impl Vacancy<'_> {
         }
         let limit = |member: &Member| {
             if self.is_holder(member.id) {
-                let minimum = if self.has_stopped_cleanly(member) { CLEAN_STOP_WAIT } else { Duration::ZERO };
+                let minimum = if self.has_stopped_cleanly(member) {
+                    CLEAN_STOP_WAIT
+                } else if self.has_awaited_recovery {
+                    HOME_RETURN_WAIT
+                } else {
+                    Duration::ZERO
+                };
                 return Some(self.settings.lost_after.max(minimum));
             }
             // A former replica is out of date and not worth a long outage, so its wait is capped at the default `lost-after`.

@@ -15,6 +15,7 @@ struct Vacant {
     primary: Replica,
     replica: Replica,
     reports: Reports,
+    has_awaited_recovery: bool,
 }
 
 impl Vacant {
@@ -46,7 +47,7 @@ impl Vacant {
         fixture.down(primary.node.0);
         let up = fixture.state.nodes().values().filter(|member| member.is_up());
         let reports = up.map(|member| (member.id, Report::default())).collect();
-        Vacant { fixture, primary, replica, reports }
+        Vacant { fixture, primary, replica, reports, has_awaited_recovery: false }
     }
 
     /// Restarts `node`, and makes it report that it has the replicas `in_memory`.
@@ -68,7 +69,7 @@ impl Vacant {
             reports: &self.reports,
             settings,
             age,
-            has_awaited_recovery: false,
+            has_awaited_recovery: self.has_awaited_recovery,
         }
         .decide()
     }
@@ -87,6 +88,14 @@ fn retained_by(holder: Replica) -> ReportedReplica {
         incarnations: vec![holder.incarnation.0],
         ..ReportedReplica::default()
     }
+}
+
+#[test]
+fn the_nodes_of_a_returning_home_region_get_time_to_rejoin() {
+    let mut vacant = Vacant { has_awaited_recovery: true, ..Vacant::new(Ack::Async) };
+    vacant.fixture.planner.settings.lost_after = Duration::ZERO;
+    assert_eq!(vacant.wait_after(2), Some((Reason::Holder, Some(3))));
+    assert_eq!(vacant.after(5), None);
 }
 
 #[test]
