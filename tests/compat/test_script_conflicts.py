@@ -19,6 +19,7 @@ from types_lab import Client
 from .test_any_slots import WRITE_THEN_LEAVE, total, wait_until_blocked
 from .test_cross_slot import one_key_per_node, transact
 
+OPERATIONS = "predis_crossslot_operations_total"
 RESTARTS = "predis_crossslot_restarts_total"
 INCREMENT_UNDECLARED = "for _, key in ipairs(ARGV) do redis.call('INCR', key) end"
 # Keeps a script running until another client subscribes to `go`. It makes no call on keys meanwhile.
@@ -130,10 +131,13 @@ def test_no_script_starves_while_many_compete_for_one_key(cluster, declares_all_
             runs.append(client.eval(script, len(declared), *declared, *keys))
         return max(later - earlier for earlier, later in pairwise(runs))
 
+    operations = total(cluster, OPERATIONS)
     with ThreadPoolExecutor(clients) as pool:
         longest_waits = sorted(pool.map(compete, range(clients)))
     print(longest_waits)
     assert longest_waits[-1] <= 4 * clients
+    # A script that is sent again on a connection of its own counts once.
+    assert total(cluster, OPERATIONS) - operations == int(cluster[0].connect().get("runs"))
 
 
 def test_a_woken_move_waits_for_its_destination(cluster):

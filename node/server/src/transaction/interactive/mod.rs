@@ -213,7 +213,11 @@ impl<'a> Interactive<'a> {
         if self.outbox.has_published() {
             self.server().context.channels.bus.wait_while_congested().await;
         }
-        self.record_usage(job, spans_nodes.then_some(began));
+        if matches!(result, Err(Error::WouldBlock)) {
+            self.record_abandoned_attempt(job);
+        } else {
+            self.record_usage(job, spans_nodes.then_some(began));
+        }
         if let Some((reader, mut keys)) = self.tracked_reads.take().filter(|(_, keys)| !keys.is_empty()) {
             keys.sort_unstable();
             keys.dedup();
@@ -235,6 +239,14 @@ impl<'a> Interactive<'a> {
         if let (Some(script), Some(began)) = (script, across_nodes_since) {
             let keys = self.wanted.values().flat_map(LockSet::iter).map(LockTarget::prefix);
             stats.record_across_nodes(command, script, keys, began..Instant::now());
+        }
+    }
+
+    /// Counts the waits and restarts of a script that will be sent again. It counts as an operation only then.
+    fn record_abandoned_attempt(&mut self, job: &Job<'_>) {
+        if self.has_run_script {
+            self.coordinator.usage.calls = 0;
+            self.record_usage(job, None);
         }
     }
 
