@@ -59,12 +59,12 @@ impl LockLease {
 }
 
 /// The locks that one transaction holds or waits for.
-struct Claim {
+struct LockEntry {
     lease: Arc<LockLease>,
     targets: LockSet,
 }
 
-impl Claim {
+impl LockEntry {
     fn overlaps(&self, tenant: TenantId, scope: &LockScope) -> bool {
         self.lease.tenant == tenant && scope.0.iter().any(|target| self.targets.overlaps(target))
     }
@@ -74,9 +74,9 @@ impl Claim {
 #[derive(Default)]
 pub(crate) struct LockTable {
     /// Even without targets, a holder keeps the partition from being switched over.
-    holders: Vec<Claim>,
+    holders: Vec<LockEntry>,
     /// The transactions with an age that wait for locks. They hold back only younger transactions.
-    queue: Vec<Claim>,
+    queue: Vec<LockEntry>,
     /// How many victims in a row eviction has had to keep, because they were locked.
     pub(crate) kept_victims: u8,
 }
@@ -95,7 +95,7 @@ impl LockTable {
         scope: &'a LockScope,
         now_us: u64,
     ) -> impl Iterator<Item = &'a LockLease> {
-        let blocks = move |holder: &&Claim| {
+        let blocks = move |holder: &&LockEntry| {
             own.is_none_or(|own| !Arc::ptr_eq(own, &holder.lease))
                 && holder.overlaps(tenant, scope)
                 && !holder.lease.break_if_expired(now_us)
@@ -145,7 +145,7 @@ impl LockTable {
     /// Like [`LockTable::targets`], but enters the partition if necessary. Only targets without blockers may be added.
     pub(crate) fn targets_mut(&mut self, lease: &Arc<LockLease>) -> &mut LockSet {
         let index = self.position(lease).unwrap_or_else(|| {
-            self.holders.push(Claim { lease: lease.clone(), targets: LockSet::default() });
+            self.holders.push(LockEntry { lease: lease.clone(), targets: LockSet::default() });
             self.holders.len() - 1
         });
         &mut self.holders[index].targets
@@ -155,7 +155,7 @@ impl LockTable {
     pub(crate) fn enqueue(&mut self, lease: &Arc<LockLease>, scope: &LockScope) {
         let mut targets = LockSet::default();
         scope.0.iter().for_each(|target| targets.insert(target.clone()));
-        self.queue.push(Claim { lease: lease.clone(), targets });
+        self.queue.push(LockEntry { lease: lease.clone(), targets });
     }
 
     pub(crate) fn dequeue(&mut self, lease: &Arc<LockLease>) {

@@ -89,8 +89,8 @@ impl<'p> Pipeline<'p> {
                 });
                 Continue(())
             }
-            // Outside a batch, a script that waits for locks gets its turn.
-            Err(Rejection::Wait) => unbatched(),
+            // Only outside a batch can it join the queue of the transactions that wait for locks.
+            Err(Rejection::Wait) if batch.script_may_leave_slot(&host) => unbatched(),
             Err(rejection) if session.listener == ListenerKind::Proxy && !rejection.was_executed() => {
                 unbatched()
             }

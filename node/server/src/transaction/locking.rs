@@ -13,7 +13,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest that one request may wait for locks. It bounds how long a silent coordinator's request holds the first ones.
 pub(super) const MAX_LOCK_WAIT: Duration = Duration::from_millis(100);
 
-/// The same on a connection that many callers share. A script that needs longer is sent again on a connection of its own.
+/// The same on a connection that many callers share. A script that needs longer is sent again on a connection of its own. The limit is
+/// below the engine's for a shared connection, because the scripts that are pipelined on it each wait this long in turn.
 pub(super) const MAX_SHARED_LOCK_WAIT: Duration = Duration::from_millis(5);
 
 /// The pause before the second attempt. It doubles with each further one.

@@ -57,6 +57,11 @@ fn outcome_of(
 }
 
 impl Batch<'_> {
+    /// Returns true if a script of this batch's client may use keys outside its slot.
+    pub fn script_may_leave_slot(&self, host: &dyn TransactionHost) -> bool {
+        may_leave_slot(&self.caller, host)
+    }
+
     /// Executes a command of the EVAL or FCALL family, whose number of keys has been checked, and appends its reply. If the script
     /// pauses instead, it is returned, and the batch must be finished.
     ///
@@ -84,7 +89,7 @@ impl Batch<'_> {
                 &mut paused,
             )
         };
-        let is_tentative = may_leave_slot(&caller, host);
+        let is_tentative = self.script_may_leave_slot(host);
         if is_tentative {
             self.effects.tentative = Some(Box::default());
         }
