@@ -58,8 +58,8 @@ impl FeedTotals {
 /// Each change makes a new version, which shares most of its structure with the previous one.
 #[derive(Clone, Debug)]
 pub struct Catalog {
-    /// The subscriptions of each prefix, by id.
-    by_prefix: RedBlackTreeMapSync<Bytes, RedBlackTreeMapSync<u64, Arc<Subscription>>>,
+    /// The subscriptions of each prefix, in the order of their ids. Each write iterates over some, which in a tree would allocate.
+    by_prefix: RedBlackTreeMapSync<Bytes, Vec<Arc<Subscription>>>,
     /// The number of prefixes of each length.
     prefix_lengths: BTreeMap<usize, usize>,
     pub(crate) ids: RedBlackTreeSetSync<u64>,
@@ -105,7 +105,7 @@ impl Catalog {
         self.ids.remove_mut(&subscription.id);
         for prefix in &subscription.prefixes {
             let Some(subscriptions) = self.by_prefix.get_mut(prefix) else { continue };
-            subscriptions.remove_mut(&subscription.id);
+            subscriptions.retain(|other| other.id != subscription.id);
             if subscriptions.is_empty() {
                 self.by_prefix.remove_mut(prefix);
                 self.prefix_lengths.entry(prefix.len()).and_modify(|prefixes| *prefixes -= 1);
@@ -118,11 +118,15 @@ impl Catalog {
         self.ids.insert_mut(subscription.id);
         self.revision = self.revision.max(subscription.revision);
         for prefix in &subscription.prefixes {
-            let others = self.by_prefix.get(prefix).cloned().unwrap_or_default();
-            if others.is_empty() {
+            let Some(others) = self.by_prefix.get_mut(prefix) else {
                 *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
+                self.by_prefix.insert_mut(prefix.clone(), vec![subscription.clone()]);
+                continue;
+            };
+            // A subscription may name a prefix twice.
+            if let Err(index) = others.binary_search_by_key(&subscription.id, |other| other.id) {
+                others.insert(index, subscription.clone());
             }
-            self.by_prefix.insert_mut(prefix.clone(), others.insert(subscription.id, subscription.clone()));
         }
     }
 
@@ -135,10 +139,7 @@ impl Catalog {
     pub(crate) fn covering<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Subscription> {
         let is_first = Database::split(key).0 == Database::FIRST;
         let prefixes = self.prefix_lengths.keys().map_while(move |len| key.get(..*len).filter(|_| is_first));
-        prefixes
-            .filter_map(|prefix| self.by_prefix.get(prefix))
-            .flatten()
-            .map(|(_, subscription)| &**subscription)
+        prefixes.filter_map(|prefix| self.by_prefix.get(prefix)).flatten().map(Arc::as_ref)
     }
 }
 
