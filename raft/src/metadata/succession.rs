@@ -9,7 +9,7 @@ use openraft::{
 use predis_io::Pending;
 use predis_proto::raft::{StandRequest, raft_client::RaftClient};
 use predis_types::NodeId;
-use std::{sync::atomic::Ordering::SeqCst, time::Duration};
+use std::{fmt::Display, sync::atomic::Ordering::SeqCst, time::Duration};
 
 impl MetaRaft {
     /// Suspends this leader's heartbeats for up to `timeout`, so that the voters elect another. Returns true as soon as the
@@ -100,22 +100,27 @@ impl MetaRaft {
     pub(crate) async fn campaign_as_successor(&self, term: u64) {
         let leader_vote = self.raft.metrics().borrow_watched().vote;
         let request = TransferLeaderRequest::new(leader_vote, self.node().0, None);
-        if leader_vote.is_committed()
-            && leader_vote.leader_id().term == term
-            && let Err(error) = self.raft.handle_transfer_leader(request).await
-        {
-            tracing::debug!(%error, "this member cannot start an election");
+        if leader_vote.is_committed() && leader_vote.leader_id().term == term {
+            match self.raft.handle_transfer_leader(request).await {
+                Ok(Ok(())) => {}
+                Ok(Err(rejection)) => log_failed_campaign(&rejection),
+                Err(fatal) => log_failed_campaign(&fatal),
+            }
         }
     }
 
     /// Starts an election if this member is still in `term`.
     pub(super) async fn campaign(&self, term: u64) {
         if self.leadership().term == term
-            && let Err(error) = self.raft.trigger().elect(false).await
+            && let Err(fatal) = self.raft.trigger().elect(false).await
         {
-            tracing::debug!(%error, "this member cannot start an election");
+            log_failed_campaign(&fatal);
         }
     }
+}
+
+fn log_failed_campaign(error: &dyn Display) {
+    tracing::debug!(%error, "this member cannot start an election");
 }
 
 /// Starts the election of a sole voter that was the leader before it restarted, without waiting for openraft's next tick.
