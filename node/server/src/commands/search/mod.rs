@@ -25,18 +25,12 @@ use std::sync::Arc;
 
 pub(super) async fn run(request: &Request<'_>) -> Result<Reply, Error> {
     match request.spec.id {
-        CommandId::FtCreate
-        | CommandId::FtAlter
-        | CommandId::FtDropindex
-        | CommandId::FtAliasadd
-        | CommandId::FtAliasupdate
-        | CommandId::FtAliasdel
-        | CommandId::FtList => definitions::run(request).await,
         CommandId::FtInfo => coordinator::retry(request, || info(request)).await,
         CommandId::FtSearch => coordinator::retry(request, || search(request)).await,
         CommandId::FtAggregate => coordinator::retry(request, || aggregate(request)).await,
         CommandId::FtCursorRead | CommandId::FtCursorDel => cursors::run(request).await,
-        _ => participant::run(request).await,
+        CommandId::PartitionSearch => participant::run(request).await,
+        _ => definitions::run(request).await,
     }
 }
 
