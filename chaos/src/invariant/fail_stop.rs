@@ -10,18 +10,18 @@ const LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct FailStop {
-    // For each node, since when it has been running unpaused after such a failure.
+    // For each node, since when it has been running without a stall after such a failure.
     knows: BTreeMap<u64, Duration>,
 }
 
 impl FailStop {
-    fn check(&mut self, now: Duration, node: u64, knows: bool, is_paused: bool) -> Result<(), String> {
+    fn check(&mut self, now: Duration, node: u64, knows: bool, is_stalled: bool) -> Result<(), String> {
         if !knows {
             self.knows.remove(&node);
             return Ok(());
         }
         let since = self.knows.entry(node).or_insert(now);
-        if is_paused {
+        if is_stalled {
             *since = now;
         }
         if now - *since > LIMIT {
@@ -42,7 +42,8 @@ impl Invariant for FailStop {
         let now = world.elapsed();
         world.hosts().values().try_for_each(|host| {
             let knows = host.is_running() && (host.disk_faults().syncs > 0 || host.has_broken_device());
-            self.check(now, host.node(), knows, host.is_paused())
+            // The data plane runs the shutdown. While it is blocked, the node can neither exit nor serve.
+            self.check(now, host.node(), knows, host.is_paused() || host.is_blocked())
         })
     }
 }

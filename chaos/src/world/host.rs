@@ -232,6 +232,11 @@ impl Host {
         self.paused
     }
 
+    /// Returns true if the data plane of its process is blocked.
+    pub fn is_blocked(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_blocked(self.clock.mono_us() / 1_000))
+    }
+
     /// Calls `inspect` on the node, if it is running and has booted.
     pub fn with<T>(&self, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
         if !self.is_running() {

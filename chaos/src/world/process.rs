@@ -86,6 +86,11 @@ impl Process {
         self.blocked_until_ms = self.blocked_until_ms.max(until_ms);
     }
 
+    /// Returns true if the data plane's thread is still blocked at `now_ms`.
+    pub(super) fn is_blocked(&self, now_ms: u64) -> bool {
+        now_ms < self.blocked_until_ms
+    }
+
     /// Runs until its machine's clock shows `now_ms`.
     ///
     /// # Panics
@@ -95,8 +100,10 @@ impl Process {
             let _ban = predis_engine::LockBan::control_plane();
             control.run(now_ms, pending());
         }
-        let program = self.program.as_mut().filter(|_| now_ms >= self.blocked_until_ms)?;
-        self.data.run(now_ms, program)
+        if self.is_blocked(now_ms) {
+            return None;
+        }
+        self.data.run(now_ms, self.program.as_mut()?)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Seeds that once showed a bug of the product: they hold now.
+//! Seeds that once showed a bug in the product or in an invariant. They pass now.
 
 use predis_chaos::{run::run, scenario};
 
@@ -52,6 +52,7 @@ const KEPT: &[(&str, u64, &str)] = &[
         930_173,
         "a short `lost-after` ended while the nodes of a returning home region were rejoining",
     ),
+    ("everything", 950_305, "`fail-stop` expected a node to exit while its only data thread was blocked"),
 ];
 
 #[test]
