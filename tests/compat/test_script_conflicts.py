@@ -350,6 +350,18 @@ def test_a_clean_stop_fails_no_script_at_another_nodes_proxy(cluster):
     assert not errors
 
 
+def test_a_script_that_waits_for_a_lock_outlives_the_clean_stop_of_its_coordinator(cluster):
+    locked, declared, other = one_key_per_node(cluster)
+    with ThreadPoolExecutor() as pool:
+        with running(cluster[0], UNTIL_GO, 2, locked, other):
+            reply = pool.submit(cluster[0].connect().eval, INCREMENT_UNDECLARED, 1, declared, locked)
+            # A proxy abandons only those calls to a node that is down that have lasted for a second.
+            assert not wait([reply], timeout=1).done
+            cluster[1].stop()
+        reply.result()
+    assert int(cluster[0].client.get(locked)) == 1
+
+
 @pytest.mark.upgrade
 def test_a_cluster_is_upgraded_while_scripts_run(lab, old_predis, predis):
     restart_under_scripts(lab.cluster(binary=old_predis), predis)

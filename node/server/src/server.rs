@@ -21,6 +21,7 @@ use crate::{
         inheritance::{BufferCounts, InheritedCounters},
         insight::Insight,
     },
+    transaction::ForwardedTransactions,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use predis_access::ConnectionClass;
@@ -77,6 +78,7 @@ pub struct Server {
     pub(crate) stats: Arc<Stats>,
     pub(crate) scripts: Scripts,
     pub(crate) cursors: Cursors,
+    pub(crate) forwarded_transactions: ForwardedTransactions,
     pub(crate) pauses: Pauses,
     pub(crate) subscriber_input: Arc<SubscriberInput>,
     /// The sample of commands from which the access log is exported.
@@ -123,6 +125,7 @@ impl Server {
             stats: counters.stats,
             scripts: Scripts::default(),
             cursors: Cursors::default(),
+            forwarded_transactions: ForwardedTransactions::default(),
             pauses: Pauses::default(),
             collector: Collector::default(),
             looked_up: counters.looked_up,
@@ -278,8 +281,8 @@ impl Server {
         })
     }
 
-    /// Waits until other nodes' proxies have stopped sending requests. If a connection closed under one, its proxy could not know that
-    /// the request was never executed, and would fail a client of a healthy node.
+    /// Waits until other nodes' proxies have stopped sending requests, and their transactions have ended. If a connection closed under
+    /// a request, its proxy could not know that it was never executed, and would fail a client of a healthy node.
     pub fn wait_for_quiet_proxies(&self) -> Pending<'_, ()> {
         let is_active = |client: &Arc<Session>| {
             client.is_from_proxy.load(Relaxed)
@@ -291,7 +294,10 @@ impl Server {
                 tokio::time::sleep(PROXY_QUIET_TIME / 4).await;
             }
         };
-        Box::pin(async move { tokio::time::timeout(MAX_PROXY_WAIT, quiet).await.unwrap_or_default() })
+        Box::pin(async move {
+            let _ = tokio::time::timeout(MAX_PROXY_WAIT, quiet).await;
+            self.forwarded_transactions.drain().await;
+        })
     }
 
     fn member_count(&self) -> usize {

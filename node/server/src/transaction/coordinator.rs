@@ -15,7 +15,10 @@ use super::{
 use crate::{error::Error, stats::CrossSlotUsage};
 use futures_util::future::join_all;
 use predis_types::NodeId;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// The coordinator of one transaction, over all of its attempts.
@@ -29,10 +32,13 @@ pub(super) struct Coordinator<'a> {
     backoff: Backoff,
     /// Keeps the node from closing the client's connection when it stops.
     _running: Arc<()>,
+    /// Keeps a stopping node from being marked as down, if the client is another node's proxy.
+    _forwarded: Option<Arc<()>>,
 }
 
 impl<'a> Coordinator<'a> {
     pub(super) fn new(client: Client<'a>) -> Coordinator<'a> {
+        let is_forwarded = client.session.is_from_proxy.load(Relaxed);
         Coordinator {
             client,
             links: Vec::new(),
@@ -40,6 +46,7 @@ impl<'a> Coordinator<'a> {
             usage: CrossSlotUsage { calls: 1, ..CrossSlotUsage::default() },
             backoff: Backoff::new(),
             _running: client.server.handover.begin_transaction(),
+            _forwarded: is_forwarded.then(|| client.server.forwarded_transactions.begin()),
         }
     }
 

@@ -4,7 +4,7 @@ use crate::{Server, Session, context::retry_timeout, error::Error};
 use bytes::Bytes;
 use predis_client::CallError;
 use predis_engine::{LockError, Rejection};
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::Instant;
 
 /// How often a coordinator renews its locks, in addition to a round trip.
@@ -166,8 +166,12 @@ impl Backoff {
         if matches!(failure, Failure::HeldByOlder) {
             self.pause = self.pause.min(MAX_QUEUED_BACKOFF);
         }
+        let is_handed_back =
+            session.is_from_proxy.load(Relaxed) && server.forwarded_transactions.must_give_up();
         match failure {
-            _ if must_stop || session.is_killed() => return Err(failure),
+            // A conflict becomes TRYAGAIN, after which the proxy sends the transaction again.
+            Failure::Unavailable(_) if is_handed_back => return Err(Failure::Contended),
+            _ if is_handed_back || must_stop || session.is_killed() => return Err(failure),
             // As in Redis, a client waits for other clients' commands however long they take.
             _ if failure.is_conflict() => self.unavailable_since = Instant::now(),
             Failure::Unavailable(_)

@@ -14,6 +14,7 @@
 
 mod coordinator;
 mod execute;
+mod forwarded;
 pub(crate) mod interactive;
 mod link;
 mod locking;
@@ -24,6 +25,7 @@ mod protocol;
 mod two_phase;
 
 pub(crate) use execute::{Unit, execute_unit};
+pub(crate) use forwarded::ForwardedTransactions;
 pub(crate) use participant::MAX_LOCK_AGE;
 
 use crate::{
