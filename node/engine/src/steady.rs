@@ -168,7 +168,9 @@ impl SteadyTime {
         let local_us = midpoint_us.saturating_add_signed(self.offset_us.load(Relaxed));
         let error_us = to_i64(leader_ms.saturating_mul(1000)).saturating_sub(to_i64(local_us));
         self.synchronized.store(true, Relaxed);
-        if error_us.saturating_abs() <= LEADER_TOLERANCE_US {
+        // A delay in only one direction looks like a difference of half the round trip. Correcting that would shift expiry times.
+        let uncertainty_us = to_i64(received_us.saturating_sub(midpoint_us));
+        if error_us.saturating_abs() <= LEADER_TOLERANCE_US + uncertainty_us {
             return;
         }
         let correction_us = if has_keys { error_us.clamp(-MAX_SLEW_US, MAX_SLEW_US) } else { error_us };
@@ -261,6 +263,17 @@ mod tests {
         clock.jump_ms(10);
         advance(&clock, &time, 10_000);
         assert_eq!(time.at(0).wall_ahead_ms, -HOUR_MS, "a jump within the tolerance is ignored");
+    }
+
+    #[test]
+    fn a_slow_renewal_does_not_move_a_correct_clock() {
+        // The leader reads its clock at either end of a round trip of 400 ms.
+        for (leader_ms, has_keys) in [START_MS, START_MS + 400].map(|ms| [(ms, false), (ms, true)]).concat() {
+            let (clock, time) = setup();
+            clock.advance_ms(400);
+            time.sync_with_leader(leader_ms, 0, 400_000, has_keys);
+            assert_eq!(time.at(400_000), SteadyTimestamp { steady_ms: START_MS + 400, wall_ahead_ms: 0 });
+        }
     }
 
     #[test]
