@@ -350,16 +350,19 @@ def test_a_clean_stop_fails_no_script_at_another_nodes_proxy(cluster):
     assert not errors
 
 
-def test_a_script_that_waits_for_a_lock_outlives_the_clean_stop_of_its_coordinator(cluster):
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_script_that_waits_for_a_lock_outlives_the_clean_stop_of_its_coordinator(cluster, in_transaction):
     locked, declared, other = one_key_per_node(cluster)
+    commands = cluster[0].connect().pipeline(transaction=in_transaction)
+    commands.incr(declared).eval(INCREMENT_UNDECLARED, 1, declared, locked)
     with ThreadPoolExecutor() as pool:
         with running(cluster[0], UNTIL_GO, 2, locked, other):
-            reply = pool.submit(cluster[0].connect().eval, INCREMENT_UNDECLARED, 1, declared, locked)
+            reply = pool.submit(commands.execute)
             # A proxy abandons only those calls to a node that is down that have lasted for a second.
             assert not wait([reply], timeout=1).done
             cluster[1].stop()
-        reply.result()
-    assert int(cluster[0].client.get(locked)) == 1
+        assert reply.result() == [1, None]
+    assert cluster[0].client.mget(locked, declared) == ["1", "1"]
 
 
 @pytest.mark.upgrade

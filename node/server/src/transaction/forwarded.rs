@@ -4,15 +4,15 @@
 //! first ends these transactions. Those that still wait for locks get TRYAGAIN, and their proxies send them to the next primary.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::time::Instant;
 
-/// How long a transaction is still retried after the drain has begun. Most were only waiting for this node's partitions to move.
-const RETRY_TIME: Duration = Duration::from_millis(500);
-
-/// The longest drain. It leaves time for one more pause and attempt after [`RETRY_TIME`].
+/// The longest drain. It leaves each transaction time to end its pause, and to make one more attempt.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(1500);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct ForwardedTransactions {
     /// Each running transaction holds a clone.
     running: Arc<()>,
-    draining_since: OnceLock<Instant>,
+    is_draining: AtomicBool,
 }
 
 impl ForwardedTransactions {
@@ -32,13 +32,14 @@ impl ForwardedTransactions {
     }
 
     /// Returns true if a transaction should give up instead of making another attempt.
-    pub(super) fn must_give_up(&self) -> bool {
-        self.draining_since.get().is_some_and(|since| since.elapsed() > RETRY_TIME)
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Relaxed)
     }
 
     /// Waits until no transaction runs. Call it once this node's partitions have moved.
     pub(crate) async fn drain(&self) {
-        let deadline = *self.draining_since.get_or_init(Instant::now) + DRAIN_TIMEOUT;
+        self.is_draining.store(true, Relaxed);
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         while Arc::strong_count(&self.running) > 1 && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

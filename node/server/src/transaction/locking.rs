@@ -86,6 +86,8 @@ pub(super) enum Failure {
     Rejected(String),
     /// Like [`Failure::Rejected`], but the error must not become the reply to a script's call, which would leave the script half done.
     Aborted(String),
+    /// This node is stopping. Nothing has been executed, so the transaction can be sent to another.
+    Stopping,
     /// Some parts may have been applied.
     Ambiguous,
 }
@@ -104,6 +106,7 @@ impl Failure {
     /// Returns the client's error for a transaction, or else a single command, that has failed permanently.
     pub(super) fn into_error(self, is_exec: bool) -> Error {
         let line = match self {
+            Failure::Stopping => return Error::TryAgain,
             Failure::Ambiguous if is_exec => return Error::Raw(EXEC_PARTLY_APPLIED.to_owned()),
             Failure::Ambiguous => COMMAND_PARTLY_APPLIED.to_owned(),
             Failure::Unavailable(line) | Failure::Rejected(line) | Failure::Aborted(line) => line,
@@ -161,27 +164,31 @@ impl Backoff {
         session: &Session,
         failure: Failure,
     ) -> Result<(), Failure> {
-        let must_stop = session.is_stopping()
-            && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_RETRY_TIME;
         if matches!(failure, Failure::HeldByOlder) {
             self.pause = self.pause.min(MAX_QUEUED_BACKOFF);
         }
-        let is_handed_back =
-            session.is_from_proxy.load(Relaxed) && server.forwarded_transactions.must_give_up();
         match failure {
-            // A conflict becomes TRYAGAIN, after which the proxy sends the transaction again.
-            Failure::Unavailable(_) if is_handed_back => return Err(Failure::Contended),
-            _ if is_handed_back || must_stop || session.is_killed() => return Err(failure),
+            _ if session.is_killed() => return Err(failure),
             // As in Redis, a client waits for other clients' commands however long they take.
             _ if failure.is_conflict() => self.unavailable_since = Instant::now(),
             Failure::Unavailable(_)
                 if self.unavailable_since.elapsed() < retry_timeout(server.context.stall_timeout()) => {}
             _ => return Err(failure),
         }
+        if self.must_stop(server, session) {
+            return Err(Failure::Stopping);
+        }
         // The jitter keeps transactions that collided from colliding again.
         let jitter = (server.context.random() % 1024) as u32;
         tokio::time::sleep(self.pause / 2 + self.pause / 2 * jitter / 1024).await;
         self.pause = (self.pause * 2).min(MAX_BACKOFF);
         Ok(())
+    }
+
+    /// Returns true if the node's stop allows no further attempt. A proxy retries on another node, while a client would see the error.
+    fn must_stop(&mut self, server: &Server, session: &Session) -> bool {
+        session.is_from_proxy.load(Relaxed) && server.forwarded_transactions.is_draining()
+            || session.is_stopping()
+                && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_RETRY_TIME
     }
 }

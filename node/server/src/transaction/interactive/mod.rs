@@ -142,6 +142,7 @@ pub(crate) async fn take_over(
     match run(server, session, caller, &Job { commands: &commands, watched: &watched, kind }).await {
         Ok(replies) => Ok(replies),
         Err(Error::WouldBlock) => Err(Rejection::WouldBlock),
+        Err(Error::TryAgain) => Err(Rejection::TryAgain),
         Err(error) => Ok(Some(vec![Reply::from(error); commands.len()])),
     }
 }
@@ -213,7 +214,7 @@ impl<'a> Interactive<'a> {
         if self.outbox.has_published() {
             self.server().context.channels.bus.wait_while_congested().await;
         }
-        if matches!(result, Err(Error::WouldBlock)) {
+        if matches!(result, Err(Error::WouldBlock | Error::TryAgain)) {
             self.record_abandoned_attempt(job);
         } else {
             self.record_usage(job, spans_nodes.then_some(began));
