@@ -350,8 +350,9 @@ def test_a_clean_stop_fails_no_script_at_another_nodes_proxy(cluster):
     assert not errors
 
 
+@pytest.mark.parametrize("departure", ["stop", "drain"])
 @pytest.mark.parametrize("in_transaction", [False, True])
-def test_a_script_that_waits_for_a_lock_outlives_the_clean_stop_of_its_coordinator(cluster, in_transaction):
+def test_a_script_that_waits_for_a_lock_follows_its_partition(cluster, in_transaction, departure):
     locked, declared, other = one_key_per_node(cluster)
     commands = cluster[0].connect().pipeline(transaction=in_transaction)
     commands.incr(declared).eval(INCREMENT_UNDECLARED, 1, declared, locked)
@@ -360,7 +361,13 @@ def test_a_script_that_waits_for_a_lock_outlives_the_clean_stop_of_its_coordinat
             reply = pool.submit(commands.execute)
             # A proxy abandons only those calls to a node that is down that have lasted for a second.
             assert not wait([reply], timeout=1).done
-            cluster[1].stop()
+            if departure == "stop":
+                cluster[1].stop()
+            else:
+                cluster[0].ctl("cluster", "drain", cluster[1].name)
+                wait_until(lambda: cluster.primary_of(declared) is not cluster[1], "the partition has moved")
+                # It abandons its calls to a former primary within two seconds.
+                assert not wait([reply], timeout=2.5).done
         assert reply.result() == [1, None]
     assert cluster[0].client.mget(locked, declared) == ["1", "1"]
 

@@ -86,8 +86,9 @@ pub(super) enum Failure {
     Rejected(String),
     /// Like [`Failure::Rejected`], but the error must not become the reply to a script's call, which would leave the script half done.
     Aborted(String),
-    /// This node is stopping. Nothing has been executed, so the transaction can be sent to another.
-    Stopping,
+    /// This node is stopping, or no longer has the partition for which it got the transaction. Nothing has been executed, so the
+    /// transaction can be sent to another.
+    HandedBack,
     /// Some parts may have been applied.
     Ambiguous,
 }
@@ -106,7 +107,7 @@ impl Failure {
     /// Returns the client's error for a transaction, or else a single command, that has failed permanently.
     pub(super) fn into_error(self, is_exec: bool) -> Error {
         let line = match self {
-            Failure::Stopping => return Error::TryAgain,
+            Failure::HandedBack => return Error::TryAgain,
             Failure::Ambiguous if is_exec => return Error::Raw(EXEC_PARTLY_APPLIED.to_owned()),
             Failure::Ambiguous => COMMAND_PARTLY_APPLIED.to_owned(),
             Failure::Unavailable(line) | Failure::Rejected(line) | Failure::Aborted(line) => line,
@@ -176,7 +177,7 @@ impl Backoff {
             _ => return Err(failure),
         }
         if self.must_stop(server, session) {
-            return Err(Failure::Stopping);
+            return Err(Failure::HandedBack);
         }
         // The jitter keeps transactions that collided from colliding again.
         let jitter = (server.context.random() % 1024) as u32;

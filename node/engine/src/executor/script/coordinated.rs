@@ -29,8 +29,8 @@ pub trait ScriptCoordinator: Sync {
     /// Executes the commands across slots. Returns one RESP3 reply for each, or `None` if a watched key has changed.
     ///
     /// # Errors
-    /// [`Rejection::WouldBlock`] if the unit would have to wait for locks on a shared connection, and [`Rejection::TryAgain`] if the
-    /// node is stopping. The unit has had no effect then.
+    /// [`Rejection::WouldBlock`] if the unit would have to wait for locks on a shared connection, and [`Rejection::TryAgain`] if it
+    /// has to run on another node. The unit has had no effect then.
     fn take_over(&self, escalation: Escalation) -> BoxFuture<'_, Result<Option<Vec<Reply>>, Rejection>>;
 }
 
