@@ -33,7 +33,7 @@ pub(super) struct Coordinator<'a> {
     /// Keeps the node from closing the client's connection when it stops.
     _running: Arc<()>,
     /// Keeps a stopping node from being marked as down, if the client is another node's proxy.
-    _forwarded: Option<Arc<()>>,
+    forwarded: Option<Arc<()>>,
 }
 
 impl<'a> Coordinator<'a> {
@@ -46,8 +46,13 @@ impl<'a> Coordinator<'a> {
             usage: CrossSlotUsage { calls: 1, ..CrossSlotUsage::default() },
             backoff: Backoff::new(),
             _running: client.server.handover.begin_transaction(),
-            _forwarded: is_forwarded.then(|| client.server.forwarded_transactions.begin()),
+            forwarded: is_forwarded.then(|| client.server.forwarded_transactions.begin()),
         }
+    }
+
+    /// Returns true if the client is another node's proxy.
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.forwarded.is_some()
     }
 
     /// Takes the first locks of an attempt. The claims must be in ascending order of node.
@@ -119,7 +124,11 @@ impl<'a> Coordinator<'a> {
             _ if !self.may_restart => return Err(Failure::Ambiguous),
             // A read may have been what made its node fail, so it is not sent to the next primary.
             Failure::Ambiguous => return Err(Failure::Rejected(Error::ClusterDown.to_string())),
-            failure => self.backoff.wait(self.client.server, self.client.session, failure).await?,
+            failure => {
+                self.backoff
+                    .wait(self.client.server, self.client.session, self.is_forwarded(), failure)
+                    .await?
+            }
         }
         self.usage.lock_wait += began.elapsed();
         Ok(())

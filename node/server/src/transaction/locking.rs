@@ -4,7 +4,7 @@ use crate::{Server, Session, context::retry_timeout, error::Error};
 use bytes::Bytes;
 use predis_client::CallError;
 use predis_engine::{LockError, Rejection};
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often a coordinator renews its locks, in addition to a round trip.
@@ -86,7 +86,7 @@ pub(super) enum Failure {
     Rejected(String),
     /// Like [`Failure::Rejected`], but the error must not become the reply to a script's call, which would leave the script half done.
     Aborted(String),
-    /// This node is stopping, or no longer has the partition for which it got the transaction. Nothing has been executed, so the
+    /// This node is stopping, or the partition for which it got the transaction has moved. Nothing has been executed, so the
     /// transaction can be sent to another.
     HandedBack,
     /// Some parts may have been applied.
@@ -163,6 +163,7 @@ impl Backoff {
         &mut self,
         server: &Server,
         session: &Session,
+        is_forwarded: bool,
         failure: Failure,
     ) -> Result<(), Failure> {
         if matches!(failure, Failure::HeldByOlder) {
@@ -176,7 +177,7 @@ impl Backoff {
                 if self.unavailable_since.elapsed() < retry_timeout(server.context.stall_timeout()) => {}
             _ => return Err(failure),
         }
-        if self.must_stop(server, session) {
+        if self.must_stop(server, session, is_forwarded) {
             return Err(Failure::HandedBack);
         }
         // The jitter keeps transactions that collided from colliding again.
@@ -187,8 +188,8 @@ impl Backoff {
     }
 
     /// Returns true if the node's stop allows no further attempt. A proxy retries on another node, while a client would see the error.
-    fn must_stop(&mut self, server: &Server, session: &Session) -> bool {
-        session.is_from_proxy.load(Relaxed) && server.forwarded_transactions.is_draining()
+    fn must_stop(&mut self, server: &Server, session: &Session, is_forwarded: bool) -> bool {
+        is_forwarded && server.forwarded_transactions.is_draining()
             || session.is_stopping()
                 && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_RETRY_TIME
     }

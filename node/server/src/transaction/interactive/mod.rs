@@ -40,11 +40,7 @@ use predis_engine::{
 use predis_meta::KEY_LOCKS_VERSION;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, key_slot};
-use std::{
-    io,
-    pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{io, pin::pin, sync::Arc};
 use tokio::time::Instant;
 
 /// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
@@ -82,8 +78,6 @@ struct Interactive<'a> {
     ignores_wrong_types: bool,
     /// The client's id if it caches what it reads, and the keys that it has read.
     tracked_reads: Option<(u64, Vec<Bytes>)>,
-    /// The partition for which another node's proxy has forwarded the job to this node.
-    forwarded_for: Option<PartitionId>,
     /// The locks that any attempt has needed.
     wanted: LockRequest,
     locks: AttemptLocks,
@@ -177,7 +171,6 @@ async fn run(
         has_run_script: false,
         ignores_wrong_types: job.kind == JobKind::BlockedRetry,
         tracked_reads: caller.tracked_reader.map(|reader| (reader, Vec::new())),
-        forwarded_for: None,
         wanted: LockRequest::new(),
         locks: AttemptLocks::default(),
         outbox: Outbox::default(),
@@ -196,11 +189,10 @@ impl<'a> Interactive<'a> {
         let database = self.caller.database;
         let watched = job.watched.iter().map(|(key, _)| LockTarget::key(key));
         self.wanted = self.missing(job.commands.iter().flat_map(OwnedCommand::lock_targets).chain(watched));
-        if self.coordinator.client.session.is_from_proxy.load(Relaxed) && self.wanted.len() == 1 {
-            self.forwarded_for = self.wanted.keys().next().copied();
-        }
+        let is_for_one_partition = self.coordinator.is_forwarded() && self.wanted.len() == 1;
+        let forwarded_for = self.wanted.keys().next().copied().filter(|_| is_for_one_partition);
         let result = loop {
-            let failure = match self.attempt(job).await {
+            let failure = match self.attempt(job, forwarded_for).await {
                 Ok(replies) => break Ok(Some(replies)),
                 Err(failure) => failure,
             };
@@ -262,10 +254,15 @@ impl<'a> Interactive<'a> {
     }
 
     /// Locks the keys that are known so far, and executes the commands. Some locks may be held when it returns.
-    async fn attempt(&mut self, job: &Job<'_>) -> Result<Vec<Reply>, Failure> {
+    /// `forwarded_for` is the partition for which another node's proxy has sent the job here.
+    async fn attempt(
+        &mut self,
+        job: &Job<'_>,
+        forwarded_for: Option<PartitionId>,
+    ) -> Result<Vec<Reply>, Failure> {
         // A proxy soon abandons its calls to a former primary. The partition cannot move once the attempt has locked it.
         let context = &self.server().context;
-        if self.forwarded_for.is_some_and(|id| context.topology.load().primary(id) != Some(context.node())) {
+        if forwarded_for.is_some_and(|id| context.topology.load().primary(id) != Some(context.node())) {
             return Err(Failure::HandedBack);
         }
         let mut replies = Vec::with_capacity(job.commands.len());
