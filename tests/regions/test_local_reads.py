@@ -48,7 +48,8 @@ def test_a_region_serves_reads_while_it_is_cut_off_and_while_it_rejoins(regions,
         assert connect(regions, "READONLY").get("later:0") is None
         regions.network.heal()
         standby.wait_for_keys(KEYS, "later")
-    assert missing_keys(client, KEYS, "later") == 0
+    # A neighbour may have received them first, while this node still serves the replicas that it has retained.
+    wait_until(lambda: missing_keys(client, KEYS, "later") == 0, "the proxy serves the later keys")
 
 
 def test_reads_go_to_the_primary_by_default_and_beyond_the_staleness_limit(regions):
