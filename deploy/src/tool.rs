@@ -51,7 +51,18 @@ impl Tool {
     }
 
     /// Like [`Tool::run`]. The input is written before any output is read, so it must be short.
-    pub(crate) fn run_with_input(mut self, input: &str) -> Result<String, Error> {
+    pub(crate) fn run_with_input(self, input: &str) -> Result<String, Error> {
+        Ok(String::from_utf8_lossy(&self.output(input)?.stdout).into_owned())
+    }
+
+    /// Runs the program, and returns its standard output followed by its standard error.
+    pub(crate) fn run_with_stderr(self) -> Result<String, Error> {
+        let Output { stdout, stderr, .. } = self.output("")?;
+        Ok(String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned())
+    }
+
+    /// Runs the program, and fails unless it succeeds.
+    fn output(mut self, input: &str) -> Result<Output, Error> {
         let program = self.0.get_program().to_string_lossy().into_owned();
         let output = self.0.spawn().and_then(|mut child| {
             // A program that exits without reading its input reports the reason itself.
@@ -64,7 +75,7 @@ impl Tool {
             ))
         })?;
         if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(output);
         }
         let name = program.rsplit('/').next().unwrap_or_default();
         Err(Error::Failed(format!("{name}: {}", failure_reason(&output))))

@@ -17,8 +17,9 @@ use crate::{
 };
 use predis_client::{Tls, connect_admin};
 use predis_types::{Secret, TokenDigest};
+use serde_json::Value;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::ErrorKind,
     net::{Ipv4Addr, TcpListener},
@@ -79,8 +80,26 @@ impl Docker<'_> {
         }
     }
 
+    /// Returns the ids of a service's containers that pass a filter of `docker ps`.
+    fn containers(&self, service: &str, selection: &str) -> Result<String, Error> {
+        let label = format!("--filter label=com.docker.compose.service={service}");
+        self.docker(&format!("ps --quiet {selection} {} {label}", self.filter))
+    }
+
+    /// It asks Docker itself, because `docker-compose logs` can print nothing for a container that keeps restarting.
     fn last_log_lines(&self, service: &str) -> Result<String, Error> {
-        self.compose(&format!("logs --no-color --tail 3 {service}"))
+        let container = self.containers(service, "--latest")?;
+        Tool::new(self.folder, "docker", &format!("logs --tail 3 {container}")).run_with_stderr()
+    }
+
+    /// Returns the ports of the containers that are running or restarting. `docker ps` shows none between two restarts.
+    fn own_ports(&self) -> Result<BTreeSet<u32>, Error> {
+        let containers = self.docker(&format!("ps --quiet {}", self.filter))?;
+        if containers.trim().is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let format = "{{.HostConfig.PortBindings|json}}";
+        Ok(parse_host_ports(&self.docker(&format!("inspect --format {format} {containers}"))?))
     }
 
     /// Fails if the nodes run another build than the one that their image's tag now names.
@@ -145,9 +164,7 @@ impl Docker<'_> {
 
     /// Fails if a service's container has exited, as it does at once with an invalid configuration.
     fn check_is_running(&self, service: &str) -> Result<(), Error> {
-        let label = format!("--filter label=com.docker.compose.service={service}");
-        let running = self.docker(&format!("ps --quiet --filter status=running {} {label}", self.filter))?;
-        if running.trim().is_empty() {
+        if self.containers(service, "--filter status=running")?.trim().is_empty() {
             return Err(Error::Failed(format!("{service}: its container has exited")));
         }
         Ok(())
@@ -212,10 +229,12 @@ impl Docker<'_> {
     }
 }
 
-/// Returns the host ports in the `Ports` column of `docker ps`, such as `6379/tcp, 127.0.0.1:8889->8889/tcp`.
-fn parse_host_ports(column: &str) -> BTreeSet<u32> {
-    let mappings = column.split([',', '\n']).filter_map(|mapping| mapping.split_once("->"));
-    mappings.filter_map(|(host, _)| host.rsplit_once(':')?.1.parse().ok()).collect()
+/// Returns the host's ports in the port bindings of containers, which are one JSON value on each line.
+fn parse_host_ports(lines: &str) -> BTreeSet<u32> {
+    let containers =
+        lines.lines().filter_map(|line| serde_json::from_str::<BTreeMap<String, Vec<Value>>>(line).ok());
+    let bindings = containers.flat_map(BTreeMap::into_values).flatten();
+    bindings.filter_map(|binding| binding["HostPort"].as_str()?.parse().ok()).collect()
 }
 
 /// Returns true if another program listens on a port of the loopback interface.
@@ -227,7 +246,7 @@ fn is_in_use(port: u32) -> bool {
 impl Platform for Docker<'_> {
     fn preflight(&self, spec: &Spec) -> Result<(), Error> {
         self.check_gpus(spec)?;
-        let own = parse_host_ports(&self.docker(&format!("ps {} --format {{{{.Ports}}}}", self.filter))?);
+        let own = self.own_ports()?;
         let taken: Vec<String> = published_ports(spec)
             .into_iter()
             .filter(|port| !own.contains(&port.number) && is_in_use(port.number))
@@ -346,9 +365,13 @@ mod tests {
 
     #[test]
     fn only_published_ports_are_parsed() {
-        let column =
-            "6379-6380/tcp, 127.0.0.1:8889->8889/tcp\n127.0.0.1:7001->6379/tcp, 127.0.0.1:7101->6380/tcp\n\n";
-        assert_eq!(parse_host_ports(column), [7001, 7101, 8889].into());
+        let lines = [
+            r#"{"8889/tcp":[{"HostIp":"127.0.0.1","HostPort":"8889"}]}"#,
+            r#"{"6379/tcp":[{"HostPort":"7001"}],"6380/tcp":[{"HostPort":"7101"}]}"#,
+            "{}",
+            "null",
+        ];
+        assert_eq!(parse_host_ports(&lines.join("\n")), [7001, 7101, 8889].into());
     }
 
     #[test]
