@@ -105,7 +105,7 @@ impl Docker<'_> {
     /// Fails if the nodes run another build than the one that their image's tag now names.
     fn check_image_is_current(&self, spec: &Spec) -> Result<(), Error> {
         let image = &spec.blue.image;
-        let container = self.compose("ps -q blue-1")?;
+        let container = self.containers("blue-1", "--latest")?;
         let running = self.docker(&format!("inspect --format {{{{.Image}}}} {container}"))?;
         if running == self.docker(&format!("image inspect --format {{{{.Id}}}} {image}"))? {
             return Ok(());
