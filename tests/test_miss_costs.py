@@ -2,6 +2,7 @@
 
 import functools
 import itertools
+import json
 import os
 import random
 import subprocess
@@ -328,13 +329,20 @@ def test_the_console_and_the_metrics_show_where_the_time_goes(lab, browser):
     check_appearance(browser, "savings-origin")
 
 
-def test_the_example_shop_names_the_cause_of_a_wrong_address(lab, cluster):
-    def shop(port, *flags):
-        command = [sys.executable, REPOSITORY / "examples/shop", "--addr", address(port), "--duration", "1", *flags]
-        environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
-        return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+def run_shop(port, *flags):
+    command = [sys.executable, REPOSITORY / "examples/shop", "--addr", address(port), "--duration", "1", *flags]
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "1"}
+    return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
 
-    assert "cannot use the cache" in shop(lab.port()).stderr
-    assert "pass --cluster" in shop(cluster[0].cluster_port).stderr
-    assert '"cache_errors": 0' in shop(cluster[0].cluster_port, "--cluster", "--json").stdout
+
+def test_the_example_shop_names_the_cause_of_a_wrong_address(lab, cluster):
+    assert "cannot use the cache" in run_shop(lab.port()).stderr
+    assert "pass --cluster" in run_shop(cluster[0].cluster_port).stderr
+    assert '"cache_errors": 0' in run_shop(cluster[0].cluster_port, "--cluster", "--json").stdout
     assert cost_ms(cluster[0].client, "home:0") > 0
+
+
+def test_the_example_shop_outlasts_its_duration_until_it_has_sent_enough_requests(standalone):
+    flags = ["--json", "--rate", "100", "--every", "0.2", "--min-requests", "150"]
+    requests = [json.loads(line)["requests"] for line in run_shop(standalone.port, *flags).stdout.splitlines()]
+    assert sum(requests[:-1]) < 150 <= sum(requests)

@@ -57,6 +57,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--rate", type=positive, default=1000, help="requests per second (default: %(default)s)")
     add("--sale-after", type=float, default=60, metavar="SECONDS", help="when the sale begins (default: %(default)s)")
     add("--duration", type=positive, default=360, metavar="SECONDS", help="when to stop (default: %(default)s)")
+    add("--min-requests", type=int, default=0, metavar="COUNT", help="go on after --duration until so many are sent")
     add("--every", type=positive, default=30, metavar="SECONDS", help="how often to print a line (default: %(default)s)")
     add("--seed", type=int, default=1, help="the seed of the visitors (default: %(default)s)")
     add("--json", action="store_true", help="print one JSON object per line")
@@ -98,13 +99,16 @@ def send_visitors(shop: Shop, args: argparse.Namespace) -> None:
         print(" time  sale  requests  hit ratio     response     database  cache errors", flush=True)
     began = due = time.monotonic()
     report_at_s = min(args.every, args.duration)
-    for path in shoppers.paths(args.seed):
+    for sent, path in enumerate(shoppers.paths(args.seed)):
         now = time.monotonic()
         if now - began >= report_at_s:
             report(shop.take_totals(), now - began, shop.is_sale_on, args.json)
-            if now - began >= args.duration:
+            if now - began < args.duration:
+                report_at_s = min(report_at_s + args.every, args.duration)
+            elif sent < args.min_requests:
+                report_at_s = now - began + args.every
+            else:
                 return
-            report_at_s = min(report_at_s + args.every, args.duration)
         shop.is_sale_on = now - began >= args.sale_after
         due = max(due + 1 / args.rate, now - MAX_BACKLOG_S)
         if due > now:
