@@ -20,7 +20,10 @@ use crate::{
     },
     proxy,
     stats::insight::{self, Executed},
-    transaction::interactive::{self, waiting},
+    transaction::interactive::{
+        self,
+        waiting::{self, BlockedClient},
+    },
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -155,6 +158,19 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     Ok(())
 }
 
+/// Awaits a try across slots to its end, and tells it if its client disconnects meanwhile.
+async fn finish_try<T>(
+    connection: &mut Connection,
+    client: &BlockedClient,
+    mut attempt: Pin<&mut impl Future<Output = T>>,
+) -> T {
+    if let Ok(result) = connection.wait_while_connected(false, attempt.as_mut()).await {
+        return result;
+    }
+    client.record_disconnect();
+    attempt.await
+}
+
 impl Blocked {
     /// Checks the command against its user's permissions, if they have changed. That includes a forwarded command, so that the
     /// primary does not pop an element for it while its proxy is giving it up.
@@ -247,14 +263,21 @@ impl Blocked {
         })
     }
 
-    /// Tries a command whose keys are in several slots whenever one of them may have data. Only the waits in between can be
-    /// cancelled, so that no move stops halfway.
+    /// Tries a command whose keys are in several slots whenever one of them may have data. A try is never dropped, so that no
+    /// move stops halfway. It ends by itself if its client has stopped waiting.
     async fn wait_across_slots(&mut self, connection: &mut Connection) -> io::Result<Result<Reply, Error>> {
         let server = connection.server.clone();
         let session = connection.session.clone();
-        let mut has_waited = false;
+        let mut client = BlockedClient::default();
         loop {
-            let (upstream, probes) = match self.try_across_slots(&server, &session, has_waited).await {
+            // Nothing is written during a try, because a client that reads slowly would prolong its locks.
+            Box::pin(connection.flush()).await?;
+            let attempt = self.try_across_slots(&server, &session, &client);
+            let result = finish_try(connection, &client, pin!(attempt)).await;
+            let (upstream, probes) = match result {
+                Ok(ControlFlow::Continue(_)) if client.has_left() => {
+                    return Err(io::ErrorKind::ConnectionAborted.into());
+                }
                 Ok(ControlFlow::Continue(watch)) => watch,
                 Ok(ControlFlow::Break(reply)) => return Ok(Ok(reply)),
                 Err(error) => return Ok(Err(error)),
@@ -270,7 +293,7 @@ impl Blocked {
             if let Some(reply) = self.wait_for(connection, wait).await? {
                 return Ok(Ok(reply));
             }
-            has_waited = true;
+            client.record_wait(self.deadline);
         }
     }
 
@@ -279,12 +302,12 @@ impl Blocked {
         &mut self,
         server: &Arc<Server>,
         session: &Arc<Session>,
-        has_waited: bool,
+        client: &BlockedClient,
     ) -> Result<ControlFlow<Reply, (Arc<proxy::Upstream>, Vec<OwnedCommand>)>, Error> {
         self.authorize_again(session)?;
         let upstream = server.proxy.upstream(session)?;
         let probes = waiting::probes_of(server, &upstream, self.caller, &mut self.command).await?;
-        Ok(match interactive::try_blocking(server, session, &self.command, has_waited).await? {
+        Ok(match interactive::try_blocking(server, session, &self.command, client).await? {
             Reply::Null => ControlFlow::Continue((upstream, probes)),
             reply => ControlFlow::Break(reply),
         })

@@ -42,6 +42,7 @@ use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, key_slot};
 use std::{io, pin::pin, sync::Arc};
 use tokio::time::Instant;
+use waiting::BlockedClient;
 
 /// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
 const LOCK_TIMEOUT: &str = "ERR The script or transaction has written, and then could not lock a key that it had not declared. \
@@ -53,6 +54,8 @@ struct Job<'a> {
     /// The watched keys, with their database's prefix.
     watched: &'a [(Bytes, WatchVersion)],
     kind: JobKind,
+    /// The client, if the job is a try of a blocking command.
+    blocked: Option<&'a BlockedClient>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,8 +64,6 @@ enum JobKind {
     Command,
     /// The commands were queued after MULTI, so the memory for all of them is checked first.
     Exec,
-    /// A blocking command that has found nothing before.
-    BlockedRetry,
 }
 
 /// An interactive transaction that is being executed.
@@ -100,7 +101,7 @@ pub(super) async fn execute_unit(
     unit: Unit,
 ) -> io::Result<()> {
     let kind = if spec.id == CommandId::Exec { JobKind::Exec } else { JobKind::Command };
-    let job = Job { commands: &unit.commands, watched: &unit.watched, kind };
+    let job = Job { commands: &unit.commands, watched: &unit.watched, kind, blocked: None };
     if kind != JobKind::Exec {
         insight::monitor(connection, spec, &unit.commands[0].args);
     }
@@ -117,15 +118,16 @@ pub(super) async fn execute_unit(
     complete_unit(connection, spec, unit, outcome).await
 }
 
-/// Executes a blocking command once, without waiting for data. The reply is nil if there is none.
+/// Executes a blocking command once, without waiting for data. The reply is nil if there is none, or if the client has
+/// stopped waiting.
 pub(crate) async fn try_blocking(
     server: &Arc<Server>,
     session: &Arc<Session>,
     command: &OwnedCommand,
-    has_waited: bool,
+    client: &BlockedClient,
 ) -> Result<Reply, Error> {
-    let kind = if has_waited { JobKind::BlockedRetry } else { JobKind::Command };
-    let job = Job { commands: std::slice::from_ref(command), watched: &[], kind };
+    let commands = std::slice::from_ref(command);
+    let job = Job { commands, watched: &[], kind: JobKind::Command, blocked: Some(client) };
     let replies = run(server, session, session.caller(), &job).await?;
     Ok(replies.and_then(|mut replies| replies.pop()).unwrap_or(Reply::Null))
 }
@@ -139,7 +141,8 @@ pub(crate) async fn take_over(
 ) -> Result<Option<Vec<Reply>>, Rejection> {
     let Escalation { commands, watched, caller } = escalation;
     let kind = if commands.len() > 1 || !watched.is_empty() { JobKind::Exec } else { JobKind::Command };
-    match run(server, session, caller, &Job { commands: &commands, watched: &watched, kind }).await {
+    let job = Job { commands: &commands, watched: &watched, kind, blocked: None };
+    match run(server, session, caller, &job).await {
         Ok(replies) => Ok(replies),
         Err(Error::WouldBlock) => Err(Rejection::WouldBlock),
         Err(Error::TryAgain) => Err(Rejection::TryAgain),
@@ -147,7 +150,7 @@ pub(crate) async fn take_over(
     }
 }
 
-/// Executes a job, and returns its RESP3 replies, or `None` if a watched key has changed.
+/// Executes a job, and returns its RESP3 replies, or `None` if a watched key has changed or a blocked client has stopped waiting.
 async fn run(
     server: &Arc<Server>,
     session: &Arc<Session>,
@@ -157,7 +160,8 @@ async fn run(
     let upstream = server.proxy.upstream(session)?;
     let locking = if server.context.meta.published().state.metadata_version() < KEY_LOCKS_VERSION {
         Locking::Slots
-    } else if job.kind == JobKind::Exec || job.commands[0].spec.runs_script() {
+    } else if job.kind == JobKind::Exec || job.blocked.is_some() || job.commands[0].spec.runs_script() {
+        // A blocking command needs the age only to get its turn among the many workers of a queue.
         Locking::Undoable { age: server.context.clock.wall_us().max(1) }
     } else {
         // A single command has all of its locks before it writes.
@@ -169,7 +173,7 @@ async fn run(
         caller: Caller { tracked_reader: None, ..caller },
         first_write_needs_memory: true,
         has_run_script: false,
-        ignores_wrong_types: job.kind == JobKind::BlockedRetry,
+        ignores_wrong_types: job.blocked.is_some_and(BlockedClient::has_waited),
         tracked_reads: caller.tracked_reader.map(|reader| (reader, Vec::new())),
         wanted: LockRequest::new(),
         locks: AttemptLocks::default(),
@@ -204,6 +208,7 @@ impl<'a> Interactive<'a> {
             }
             match retry {
                 Ok(()) if needs_own_connection => break Err(Error::WouldBlock),
+                Ok(()) if job.blocked.is_some_and(BlockedClient::has_stopped_waiting) => break Ok(None),
                 Ok(()) => self.caller.database = database,
                 Err(Failure::WatchChanged) => break Ok(None),
                 Err(failure) => break Err(failure.into_error(job.kind == JobKind::Exec)),
@@ -267,6 +272,9 @@ impl<'a> Interactive<'a> {
         }
         let mut replies = Vec::with_capacity(job.commands.len());
         self.lock_wanted().await?;
+        if job.blocked.is_some_and(BlockedClient::must_take_nothing) {
+            return Ok(vec![Reply::Null]);
+        }
         if job.kind == JobKind::Exec {
             self.check_transaction(job.commands, job.watched).await?;
         }

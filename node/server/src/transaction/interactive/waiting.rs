@@ -27,7 +27,14 @@ use predis_client::ExclusiveConnection;
 use predis_engine::{Caller, OwnedCommand};
 use predis_resp::{CommandId, Group, Reply};
 use predis_types::{NodeId, PartitionId, key_slot};
-use std::{collections::BTreeMap, future::ready, io, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::ready,
+    io,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::time::Instant;
 
 /// How often a command is tried although no key has new data. That finds a consumer group that was changed, and an element whose
 /// notification went to a client that has left.
@@ -35,6 +42,45 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause after a node could not be watched, so that the command does not spin.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
+
+/// What a try knows about its client. A try may wait long for locks, and an element that it pops for nobody is lost.
+#[derive(Default)]
+pub(crate) struct BlockedClient {
+    /// The command's deadline, once it has found nothing. The first try has none, because nil would mean that the keys are empty.
+    retry_until: Option<Instant>,
+    has_left: AtomicBool,
+}
+
+impl BlockedClient {
+    /// Records that the command has found nothing, and is tried again until `deadline`.
+    pub(crate) fn record_wait(&mut self, deadline: Instant) {
+        self.retry_until = Some(deadline);
+    }
+
+    /// Records that the client has disconnected or was killed.
+    pub(crate) fn record_disconnect(&self) {
+        self.has_left.store(true, Relaxed);
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Relaxed)
+    }
+
+    pub(super) fn has_waited(&self) -> bool {
+        self.retry_until.is_some()
+    }
+
+    /// Returns true if a try that has not got its locks should end.
+    pub(super) fn has_stopped_waiting(&self) -> bool {
+        self.has_left() || self.retry_until.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    /// Returns true if a try should end although it has its locks. As in Redis, the first one also serves a client that has closed
+    /// only its sending side.
+    pub(super) fn must_take_nothing(&self) -> bool {
+        self.has_waited() && self.has_left()
+    }
+}
 
 /// Returns the commands, each on one key, whose finding data means that `original` may find some too. For XREAD, it first
 /// replaces the ids that mean "from now on" in `original`. Call it before the command is tried, so that no entry is missed.

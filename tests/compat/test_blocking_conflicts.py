@@ -1,0 +1,76 @@
+"""A blocking command across slots that has to wait for locks gets its turn, keeps its timeout, and pops nothing for a lost client."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+
+import pytest
+
+from harness import wait_until
+from lab import encode
+from types_lab import Client
+
+from .test_any_slots import wait_until_blocked
+from .test_cross_slot import one_key_per_node
+from .test_script_conflicts import holding
+
+
+def is_popping(node):
+    return any(client["cmd"] == "blpop" for client in node.client.client_list())
+
+
+def test_no_worker_starves_while_many_pop_from_the_same_queues(cluster):
+    workers, jobs = 60, 1500
+    keys = one_key_per_node(cluster)
+    cluster[0].client.rpush(keys[2], *range(1, jobs + workers))
+
+    def work(number):
+        """Returns the most jobs that have gone to others between two of this worker's."""
+        taken = [0]
+        with Client(cluster[number % 3].port, timeout_s=90) as connection:
+            while taken[-1] < jobs:
+                taken.append(int(connection.must("BLPOP", *keys, 2)[1]))
+        return max(later - earlier for earlier, later in pairwise(taken))
+
+    with ThreadPoolExecutor(workers) as pool:
+        longest_waits = sorted(pool.map(work, range(workers)))
+    assert longest_waits[-1] <= 4 * workers
+
+
+def test_a_pop_times_out_while_it_waits_for_a_lock(cluster):
+    ready, locked, _ = one_key_per_node(cluster)
+    with Client(cluster[2].port) as worker:
+        worker.send(encode("BLPOP", ready, locked, 3))
+        wait_until_blocked(cluster[2])
+        with holding(cluster[1], locked):
+            cluster[0].client.rpush(ready, "job")
+            assert worker.reply() is None
+    assert cluster[0].client.lrange(ready, 0, -1) == ["job"]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("has_waited", [False, True], ids=["first try", "later try"])
+def test_a_worker_that_leaves_while_it_waits_for_a_lock_takes_no_job(cluster, has_waited):
+    ready, locked, _ = one_key_per_node(cluster)
+    pop = encode("BLPOP", ready, locked, 0)
+    worker = Client(cluster[2].port)
+    if has_waited:
+        worker.send(pop)
+        wait_until_blocked(cluster[2])
+    with holding(cluster[1], locked):
+        with worker:
+            cluster[0].client.rpush(ready, "job")
+            if not has_waited:
+                worker.send(pop)
+            wait_until(lambda: is_popping(cluster[2]), "the command has arrived")
+        wait_until(lambda: not is_popping(cluster[2]), "the worker is gone")
+    assert cluster[0].client.lrange(ready, 0, -1) == ["job"]
+
+
+def test_a_client_that_has_only_stopped_sending_gets_an_element_that_is_there(cluster):
+    keys = one_key_per_node(cluster)
+    cluster[0].client.rpush(keys[1], "job")
+    with Client(cluster[0].port) as worker:
+        worker.send(encode("BLPOP", *keys, 0))
+        worker.socket.shutdown(socket.SHUT_WR)
+        assert worker.reply() == [keys[1].encode(), b"job"]
