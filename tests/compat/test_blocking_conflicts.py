@@ -1,6 +1,7 @@
 """A blocking command across slots that has to wait for locks gets its turn, keeps its timeout, and pops nothing for a lost client."""
 
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
@@ -11,29 +12,42 @@ from lab import encode
 from types_lab import Client
 
 from .test_any_slots import wait_until_blocked
-from .test_cross_slot import one_key_per_node
+from .test_cross_slot import one_key_per_node, transact
 from .test_script_conflicts import holding
+
+# Each takes a job from the second of two queues on different nodes, and returns its number.
+POPS = {
+    "blocking": lambda client, keys: client.must("BLPOP", *keys, 2)[1],
+    "command": lambda client, keys: client.must("LMPOP", 2, *keys, "LEFT")[1][0],
+    "transaction": lambda client, keys: transact(client, ("LPOP", keys[0]), ("LPOP", keys[1]))[1],
+    "script": lambda client, keys: client.must("EVAL", "return redis.call('LPOP', KEYS[2])", 2, *keys),
+}
 
 
 def is_popping(node):
     return any(client["cmd"] == "blpop" for client in node.client.client_list())
 
 
-def test_no_worker_starves_while_many_pop_from_the_same_queues(cluster):
+@pytest.mark.parametrize("kinds", [["blocking"], list(POPS)], ids=["blocking pops", "all kinds"])
+def test_no_worker_starves_while_many_pop_from_the_same_queues(cluster, kinds):
     workers, jobs = 60, 1500
-    keys = one_key_per_node(cluster)
-    cluster[0].client.rpush(keys[2], *range(1, jobs + workers))
+    keys = one_key_per_node(cluster)[1:]
+    cluster[0].client.rpush(keys[1], *range(1, jobs + workers))
 
     def work(number):
         """Returns the most jobs that have gone to others between two of this worker's."""
+        pop = POPS[kinds[number % len(kinds)]]
         taken = [0]
-        with Client(cluster[number % 3].port, timeout_s=90) as connection:
+        with Client(cluster[number % 3].port, timeout_s=90) as client:
+            connected.wait()
             while taken[-1] < jobs:
-                taken.append(int(connection.must("BLPOP", *keys, 2)[1]))
+                taken.append(int(pop(client, keys)))
         return max(later - earlier for earlier, later in pairwise(taken))
 
+    connected = threading.Barrier(workers)
     with ThreadPoolExecutor(workers) as pool:
         longest_waits = sorted(pool.map(work, range(workers)))
+    print(longest_waits)
     assert longest_waits[-1] <= 4 * workers
 
 

@@ -52,8 +52,8 @@ pub use memory::{
     NamedModel, ProfileBatch, ProfileSync, ShadowReport, Tiers,
 };
 pub use partitions::{
-    Batcher, BlockingKeys, Caller, Flush, Flushes, KeptLock, LockBan, LockSet, LockTarget, LongScript, Marks,
-    Partitions, ReplicationQueue,
+    Batcher, BlockingKeys, Caller, Flush, Flushes, KeptLock, LockBan, LockSet, LockTarget, Locking,
+    LongScript, Marks, Partitions, ReplicationQueue,
 };
 pub use replicas::{
     Assignment, LogLoader, LogSurvey, ReplicaPosition, Replicas, SavedReplica, SnapshotStep, SwitchoverAction,

@@ -9,7 +9,7 @@
 
 use super::{Executor, Rejection, barrier::LOCK_POLL, operation::Operation};
 use crate::{
-    partitions::{Caller, LockLease, LockScope, LockSet, LockTarget, Partition, Partitions},
+    partitions::{Caller, LockLease, LockScope, LockSet, LockTarget, Locking, Partition, Partitions},
     replication::{Outbox, Replication, Tentative},
 };
 use predis_policy::Pool;
@@ -107,7 +107,7 @@ impl HeldLocks {
 
     /// Returns true if the transaction's writes can be undone.
     pub fn can_undo(&self) -> bool {
-        self.lease.age.is_some()
+        self.lease.locking.can_undo()
     }
 
     /// Keeps the locks from expiring until they are renewed. Returns false if they have expired and been broken.
@@ -196,13 +196,12 @@ impl Drop for HeldLocks {
 }
 
 impl Executor {
-    /// Returns an empty set of locks. After each use, they last for `lifetime`. A transaction with an `age`, which is the time at
-    /// which it first began, can be [undone](Executor::undo).
-    pub fn new_locks(&self, tenant: TenantId, lifetime: Duration, age: Option<u64>) -> HeldLocks {
+    /// Returns an empty set of locks. After each use, they last for `lifetime`.
+    pub fn new_locks(&self, tenant: TenantId, lifetime: Duration, locking: Locking) -> HeldLocks {
         HeldLocks {
             table: self.partitions.clone(),
             replication: self.replication.clone(),
-            lease: Arc::new(LockLease::new(tenant, self.partitions.clock.mono_us(), age)),
+            lease: Arc::new(LockLease::new(tenant, self.partitions.clock.mono_us(), locking)),
             lifetime,
             partitions: Mutex::default(),
             undoable: Mutex::default(),
@@ -265,7 +264,7 @@ impl Executor {
                 }
                 result => return result,
             }
-            if held.can_undo() {
+            if held.lease.locking.age().is_some() {
                 place.get_or_insert_with(|| QueuePlace::new(partition, &held.lease, scope));
             }
             let _ =
@@ -303,8 +302,15 @@ impl Executor {
             locked.switchover.is_none() || entered.contains_key(&id),
             "a switchover must admit no further transaction"
         );
-        match locked.locks.blockers(Some(lease), lease.tenant, scope, now_us).map(|other| other.age).min() {
-            Some(oldest) if held.can_undo() && oldest <= lease.age => return Err(LockError::HeldByOlder),
+        let holders = locked.locks.blockers(Some(lease), lease.tenant, scope, now_us);
+        match holders.map(|holder| holder.locking.age_as_holder()).min() {
+            Some(oldest) if held.can_undo() && oldest <= lease.locking.age() => {
+                return Err(LockError::HeldByOlder);
+            }
+            // This keeps the pauses of a transaction that is in line short, so that it does not miss its turn.
+            Some(_) if !held.can_undo() && locked.locks.has_older_waiter(lease, scope) => {
+                return Err(LockError::HeldByOlder);
+            }
             Some(_) => return Err(Rejection::Wait.into()),
             // A transaction that has entered the partition may hold what the older one waits for.
             None if !entered.contains_key(&id) && locked.locks.has_older_waiter(lease, scope) => {

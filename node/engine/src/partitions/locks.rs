@@ -11,6 +11,45 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+/// How a transaction locks.
+///
+/// `age` is when it first began, in microseconds on its coordinator's wall clock. It only decides which of two goes first, so clocks
+/// need not agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Locking {
+    /// It has no age, and so takes no place in a queue. Clusters below metadata version 9 know nothing else.
+    Legacy,
+    /// It waits for its turn, and has all of its locks before it writes.
+    InTurn {
+        /// When the transaction first began.
+        age: u64,
+    },
+    /// It waits for its turn, and may add locks later, because it can be undone.
+    Undoable {
+        /// When the transaction first began.
+        age: u64,
+    },
+}
+
+impl Locking {
+    /// Returns true if the transaction's writes can be undone.
+    pub fn can_undo(self) -> bool {
+        matches!(self, Locking::Undoable { .. })
+    }
+
+    pub(crate) fn age(self) -> Option<u64> {
+        match self {
+            Locking::Legacy => None,
+            Locking::InTurn { age } | Locking::Undoable { age } => Some(age),
+        }
+    }
+
+    /// Returns the age that decides which of two holders gives way. One that cannot be undone has none, and counts as the oldest.
+    pub(crate) fn age_as_holder(self) -> Option<u64> {
+        self.age().filter(|_| self.can_undo())
+    }
+}
+
 /// The lifetime that all of one transaction's locks on this node share, so that they are all valid or all broken.
 ///
 /// An expired lease is only broken once another operation needs one of its keys. Until then it has still kept everyone out,
@@ -21,9 +60,7 @@ pub(crate) struct LockLease {
     pub(crate) tenant: TenantId,
     /// When the transaction reached this node, in microseconds of the monotonic clock.
     pub(crate) since_us: u64,
-    /// When the transaction first began, on its coordinator's wall clock. It only decides which of two gives way, so clocks need
-    /// not agree. A transaction without an age cannot be undone, and counts as the oldest.
-    pub(crate) age: Option<u64>,
+    pub(crate) locking: Locking,
 }
 
 impl LockLease {
@@ -31,8 +68,8 @@ impl LockLease {
     const PINNED: u64 = u64::MAX;
 
     /// Creates a lease that does not expire until it is renewed.
-    pub(crate) fn new(tenant: TenantId, since_us: u64, age: Option<u64>) -> LockLease {
-        LockLease { expires_us: AtomicU64::new(LockLease::PINNED), tenant, since_us, age }
+    pub(crate) fn new(tenant: TenantId, since_us: u64, locking: Locking) -> LockLease {
+        LockLease { expires_us: AtomicU64::new(LockLease::PINNED), tenant, since_us, locking }
     }
 
     /// Returns true if connections that many callers share no longer wait for the locks.
@@ -164,7 +201,9 @@ impl LockTable {
 
     /// Returns true if an older transaction waits for a part of a scope.
     pub(crate) fn has_older_waiter(&self, lease: &LockLease, scope: &LockScope) -> bool {
-        self.queue.iter().any(|waiter| waiter.lease.age < lease.age && waiter.overlaps(lease.tenant, scope))
+        self.queue.iter().any(|waiter| {
+            waiter.lease.locking.age() < lease.locking.age() && waiter.overlaps(lease.tenant, scope)
+        })
     }
 
     /// Releases a transaction's locks.

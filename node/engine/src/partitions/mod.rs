@@ -39,6 +39,7 @@ pub(super) use local_replica::{
 };
 pub(super) use lock_targets::LockScope;
 pub use lock_targets::{LockSet, LockTarget};
+pub use locks::Locking;
 pub(super) use locks::{LockLease, LockTable};
 pub(super) use log_usage::LogTotals;
 pub(super) use partition::{LockedPartition, MAX_SHARED_WAIT_US, Partition, PartitionGuard};

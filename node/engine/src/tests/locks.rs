@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    CallError, CallMode, HeldLocks, LockError, LockRequest, LockTarget, Transaction, TransactionCommand,
-    WatchVersion,
+    CallError, CallMode, HeldLocks, LockError, LockRequest, LockTarget, Locking, Transaction,
+    TransactionCommand, WatchVersion,
 };
 use predis_types::Clock;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl Part {
     }
 
     fn try_lock(&self, rig: &Rig) -> Result<Option<HeldLocks>, Rejection> {
-        let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, None);
+        let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Locking::Legacy);
         match self
             .with(|parts| finished(rig.engine.executor.prepare(caller(), &locks, parts, Duration::ZERO)))
         {
@@ -149,7 +149,8 @@ fn try_acquire(rig: &Rig, locks: &HeldLocks, key: &[u8]) -> Result<(), LockError
 #[test]
 fn only_the_younger_of_two_transactions_gives_way() {
     let rig = Rig::new(1);
-    let [older, younger] = [1, 2].map(|age| rig.engine.executor.new_locks(TENANT, LIFETIME, Some(age)));
+    let [older, younger] =
+        [1, 2].map(|age| rig.engine.executor.new_locks(TENANT, LIFETIME, Locking::Undoable { age }));
     Part::of(&["SET a 1"]).call(&rig, &older).unwrap();
     Part::of(&["SET b 1"]).call(&rig, &younger).unwrap();
     assert_eq!(Part::of(&["GET b"]).call(&rig, &older), Err(CallError::NotLocked));
@@ -157,16 +158,36 @@ fn only_the_younger_of_two_transactions_gives_way() {
     assert_eq!(try_acquire(&rig, &younger, b"a"), Err(LockError::HeldByOlder));
 }
 
+#[test]
+fn a_transaction_that_can_be_undone_gives_way_even_to_a_younger_one_that_cannot() {
+    let rig = Rig::new(1);
+    let [script, command] = [Locking::Undoable { age: 1 }, Locking::InTurn { age: 2 }]
+        .map(|locking| rig.engine.executor.new_locks(TENANT, LIFETIME, locking));
+    try_acquire(&rig, &command, b"a").unwrap();
+    assert_eq!(try_acquire(&rig, &script, b"a"), Err(LockError::HeldByOlder));
+}
+
 #[tokio::test]
 async fn a_released_lock_is_kept_for_the_oldest_waiter() {
+    let kinds: [fn(u64) -> Locking; 2] = [|age| Locking::InTurn { age }, |age| Locking::Undoable { age }];
+    for waiter in kinds {
+        for other in kinds {
+            check_turn_is_kept(waiter(3), other);
+        }
+    }
+}
+
+/// Checks that a waiter of age 3 holds back only younger transactions, and only while it waits.
+fn check_turn_is_kept(waiter: Locking, other: fn(u64) -> Locking) {
     let rig = Rig::new(1);
-    let locks_of = |age| rig.engine.executor.new_locks(TENANT, LIFETIME, Some(age));
+    let locks_of = |age| rig.engine.executor.new_locks(TENANT, LIFETIME, other(age));
     let holder = locks_of(1);
     try_acquire(&rig, &holder, b"a").unwrap();
-    let waiter = locks_of(3);
+    let waiter = rig.engine.executor.new_locks(TENANT, LIFETIME, waiter);
     let request = request_for(b"a");
     let mut waiting = Box::pin(rig.engine.executor.acquire(&waiter, &request, LIFETIME));
     assert!(waiting.as_mut().now_or_never().is_none());
+    assert_eq!(try_acquire(&rig, &locks_of(4), b"a"), Err(LockError::HeldByOlder));
     drop(holder);
 
     assert_eq!(try_acquire(&rig, &locks_of(4), b"a"), Err(LockError::HeldByOlder));
@@ -182,7 +203,7 @@ async fn an_undo_counts_as_memory_and_succeeds_in_a_full_cache() {
     let used_bytes = || rig.engine.memory.budget(TENANT).unwrap().used_bytes;
     assert_eq!(rig.call(&format!("SET large {}", "x".repeat(300_000))), ok());
     assert_eq!(rig.call("RPUSH list a b"), number(2));
-    let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Some(1));
+    let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Locking::Undoable { age: 1 });
     Part::of(&["DEL large", "LPOP list"]).call(&rig, &locks).unwrap();
     assert!(used_bytes() > 300_000);
     for key in 0..3_000 {

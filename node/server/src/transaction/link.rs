@@ -2,15 +2,15 @@
 
 use super::{
     Unit,
-    locking::{Failure, number_arg, renewal_interval, request},
+    locking::{Failure, renewal_interval, request},
     participant::{CallOptions, Committed, Participant, Writes},
     partition::encode_parts,
-    protocol::{Locking, acquire_request},
+    protocol::{acquire_request, lock_request},
 };
 use crate::{Server, Session, proxy::Upstream, scripts::ClientHost};
 use bytes::Bytes;
 use predis_client::ExclusiveConnection;
-use predis_engine::{Caller, LockRequest};
+use predis_engine::{Caller, LockRequest, Locking};
 use predis_resp::{Protocol, Reply};
 use predis_types::{NodeId, lock};
 use std::{
@@ -100,7 +100,7 @@ impl<'a> Link<'a> {
         let mut channel = match self.channel.take() {
             Some(channel) => channel,
             None if self.node == server.context.node() => {
-                Channel::Local(Box::new(Participant::new(server, session.tenant(), locking.age())))
+                Channel::Local(Box::new(Participant::new(server, session.tenant(), locking)))
             }
             None => Channel::Remote(upstream.exclusive(self.node).await?),
         };
@@ -132,10 +132,7 @@ impl<'a> Link<'a> {
                 }
             }
             (Claim::Parts(units), Channel::Remote(connection)) => {
-                let mut args = request("LOCK");
-                args.push(number_arg(max_wait.as_millis()));
-                encode_parts(&mut args, units.iter().copied())?;
-                if send(connection, &args).await? != Reply::ok() {
+                if send(connection, &lock_request(units, locking, max_wait)?).await? != Reply::ok() {
                     return Err(Failure::WatchChanged);
                 }
             }

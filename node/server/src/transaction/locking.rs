@@ -3,7 +3,8 @@
 use crate::{Server, Session, context::retry_timeout, error::Error};
 use bytes::Bytes;
 use predis_client::CallError;
-use predis_engine::{LockError, Rejection};
+use predis_engine::{LockError, Locking, Rejection};
+use predis_meta::KEY_LOCKS_VERSION;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,6 +38,15 @@ const COMMAND_PARTLY_APPLIED: &str = "AMBIGUOUS A node failed or a lock expired 
 const HELD_BY_OLDER: &str = "TRYAGAIN An older transaction holds the lock";
 
 pub(super) const NOT_LOCKED: &str = "ERR a key is not locked on this connection";
+
+/// Returns how a transaction that begins now locks.
+pub(super) fn new_locking(server: &Server, needs_undo: bool) -> Locking {
+    if server.context.meta.published().state.metadata_version() < KEY_LOCKS_VERSION {
+        return Locking::Legacy;
+    }
+    let age = server.context.clock.wall_us();
+    if needs_undo { Locking::Undoable { age } } else { Locking::InTurn { age } }
+}
 
 /// Returns how long locks last in this cluster unless they are renewed. They outlast a stall of their coordinator.
 pub(super) fn lock_lifetime(server: &Server) -> Duration {

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use predis_acl::Permissions;
 use predis_engine::{
-    CallError, CallMode, Caller, HeldLocks, LockRequest, OwnedCommand, Rejection, SCRIPT_LIMIT_US,
+    CallError, CallMode, Caller, HeldLocks, LockRequest, Locking, OwnedCommand, Rejection, SCRIPT_LIMIT_US,
     Transaction, TransactionCommand, TransactionEvent, TransactionHost, TransactionReplies,
 };
 use predis_resp::{CommandId, Flag, Protocol, Reply};
@@ -89,9 +89,9 @@ impl TransactionHost for SilentHost {
 }
 
 impl Participant {
-    /// Creates a participant without locks. The calls of a transaction that has an `age` can be undone.
-    pub(super) fn new(server: &Server, tenant: TenantId, age: Option<u64>) -> Participant {
-        let locks = server.context.engine.executor.new_locks(tenant, lock_lifetime(server), age);
+    /// Creates a participant without locks.
+    pub(super) fn new(server: &Server, tenant: TenantId, locking: Locking) -> Participant {
+        let locks = server.context.engine.executor.new_locks(tenant, lock_lifetime(server), locking);
         Participant { locks, since: Instant::now(), written_bytes: AtomicUsize::new(0), prepared: None }
     }
 

@@ -2,30 +2,31 @@
 //! end when it closes.
 //!
 //! ```text
-//! PARTITION LOCK waitms {numargs part}                   locks and checks parts; replies OK, or nil if a watched key has changed
+//! PARTITION LOCK waitms [TURN age] {numargs part}        locks and checks parts; replies OK, or nil if a watched key has changed
 //! PARTITION COMMIT                                       executes them and unlocks; replies with each part's array of replies
 //!
-//! PARTITION ACQUIRE waitms AGE age {target}              adds locks; replies 1 if the tenant's memory is full, and else 0
+//! PARTITION ACQUIRE waitms AGE|TURN age {target}         adds locks; replies 1 if the tenant's memory is full, and else 0
 //! PARTITION ACQUIRE waitms SLOTS|PARTITIONS number...    the same below metadata version 9
 //! PARTITION CALL database mode command {numargs part}    replies with the replies of all parts, or nil if a watched key changed
 //!
 //! PARTITION LOCK, PARTITION CALL                         renew the locks of LOCK and of ACQUIRE
 //! PARTITION UNLOCK [UNDO]
 //! ```
-//! A part has the arguments of PARTITION EXEC. A target is `KEY key`, `SLOT number` or `PREFIX partition bytes`. The age is 0 for a
-//! transaction that is never undone. A lock that is not free in time gives TRYAGAIN.
+//! A part has the arguments of PARTITION EXEC. A target is `KEY key`, `SLOT number` or `PREFIX partition bytes`. The age follows AGE
+//! if the transaction can be undone, and otherwise TURN. A lock that is not free in time gives TRYAGAIN.
 
 use super::{
+    Unit,
     locking::{MAX_LOCK_WAIT, number_arg, request},
     may_span_slots,
     participant::{CallOptions, Committed, Participant, Writes},
-    partition::{parse_count, parse_partition, parse_parts},
+    partition::{encode_parts, parse_count, parse_partition, parse_parts},
 };
 use crate::{
     Server, commands::is_keyword, connection::Connection, error::Error, scripts::ClientHost, stats::insight,
 };
 use bytes::Bytes;
-use predis_engine::{CallMode, LockRequest, LockSet, LockTarget, TransactionReplies};
+use predis_engine::{CallMode, LockRequest, LockSet, LockTarget, Locking, TransactionReplies};
 use predis_resp::{CommandId, CommandSpec, Reply, encode_array_len, find};
 use predis_router::CrossSlot;
 use predis_types::{Slot, key_slot};
@@ -58,28 +59,46 @@ impl CallOptions {
     }
 }
 
-/// How a transaction locks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Locking {
-    /// It locks whole slots and partitions, because some members know nothing else.
-    Slots,
-    /// It locks keys.
-    Keys,
-    /// It locks keys, and can be undone. `age` is when it first began, in microseconds since the Unix epoch.
-    Undoable { age: u64 },
+/// Encodes a transaction's age, if it has one.
+fn encode_age(args: &mut Vec<Bytes>, locking: Locking) {
+    match locking {
+        Locking::Legacy => {}
+        Locking::InTurn { age } => args.extend(["TURN".into(), number_arg(age)]),
+        Locking::Undoable { age } => args.extend(["AGE".into(), number_arg(age)]),
+    }
 }
 
-impl Locking {
-    pub(super) fn age(self) -> Option<u64> {
-        if let Locking::Undoable { age } = self { Some(age) } else { None }
-    }
+/// Parses what [`encode_age`] has encoded, and returns the remaining arguments too.
+fn parse_age(args: &[Bytes]) -> Result<(Locking, &[Bytes]), Error> {
+    Ok(match args {
+        [name, age, rest @ ..] if is_keyword(name, "TURN") => {
+            (Locking::InTurn { age: parse_count(age)? as u64 }, rest)
+        }
+        [name, age, rest @ ..] if is_keyword(name, "AGE") => {
+            (Locking::Undoable { age: parse_count(age)? as u64 }, rest)
+        }
+        _ => (Locking::Legacy, args),
+    })
+}
+
+/// Encodes PARTITION LOCK.
+pub(super) fn lock_request(
+    units: &[&Unit],
+    locking: Locking,
+    max_wait: Duration,
+) -> Result<Vec<Bytes>, Error> {
+    let mut args = request("LOCK");
+    args.push(number_arg(max_wait.as_millis()));
+    encode_age(&mut args, locking);
+    encode_parts(&mut args, units.iter().copied())?;
+    Ok(args)
 }
 
 /// Encodes PARTITION ACQUIRE.
 pub(super) fn acquire_request(locks: &LockRequest, locking: Locking, max_wait: Duration) -> Vec<Bytes> {
     let mut args = request("ACQUIRE");
     args.push(number_arg(max_wait.as_millis()));
-    if locking == Locking::Slots {
+    if locking == Locking::Legacy {
         match locks.values().flat_map(LockSet::iter).map(LockTarget::slot).collect::<Option<Vec<Slot>>>() {
             Some(slots) => args.extend(
                 ["SLOTS".into()].into_iter().chain(slots.iter().map(|slot| number_arg(slot.number()))),
@@ -90,7 +109,7 @@ pub(super) fn acquire_request(locks: &LockRequest, locking: Locking, max_wait: D
         }
         return args;
     }
-    args.extend(["AGE".into(), number_arg(locking.age().unwrap_or(0))]);
+    encode_age(&mut args, locking);
     for (partition, targets) in locks {
         for target in targets.iter() {
             match target {
@@ -105,8 +124,8 @@ pub(super) fn acquire_request(locks: &LockRequest, locking: Locking, max_wait: D
     args
 }
 
-/// Parses the arguments of PARTITION ACQUIRE after the wait. Returns the locks, and the transaction's age.
-fn parse_locks(connection: &Connection, args: &[Bytes]) -> Result<(LockRequest, Option<u64>), Error> {
+/// Parses the arguments of PARTITION ACQUIRE after the wait. Returns the locks, and how the transaction locks.
+fn parse_locks(connection: &Connection, args: &[Bytes]) -> Result<(LockRequest, Locking), Error> {
     let partitions = connection.server.context.engine.partitions.count();
     let slot = |arg: &Bytes| -> Result<_, Error> {
         let slot = u16::try_from(parse_count(arg)?).ok().and_then(Slot::new).ok_or(Error::InvalidSlot)?;
@@ -119,11 +138,12 @@ fn parse_locks(connection: &Connection, args: &[Bytes]) -> Result<(LockRequest, 
         ))
     };
     let form = &args[0];
-    let age = is_keyword(form, "AGE").then(|| parse_count(&args[1])).transpose()?;
-    let mut rest = args[1 + usize::from(age.is_some())..].iter();
+    let (locking, targets) = parse_age(args)?;
+    let has_age = locking != Locking::Legacy;
+    let mut rest = if has_age { targets } else { &args[1..] }.iter();
     let mut locks = LockRequest::new();
     while let Some(first) = rest.next() {
-        let mut next = || rest.next().filter(|_| age.is_some()).ok_or(Error::Syntax);
+        let mut next = || rest.next().filter(|_| has_age).ok_or(Error::Syntax);
         let (partition, target) = if is_keyword(form, "SLOTS") {
             slot(first)?
         } else if is_keyword(form, "PARTITIONS") {
@@ -139,7 +159,7 @@ fn parse_locks(connection: &Connection, args: &[Bytes]) -> Result<(LockRequest, 
         };
         locks.entry(partition).or_default().insert(target);
     }
-    Ok((locks, age.filter(|age| *age > 0).map(|age| age as u64)))
+    Ok((locks, locking))
 }
 
 fn parse_wait(arg: &[u8]) -> Result<Duration, Error> {
@@ -190,11 +210,11 @@ async fn acquire(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, E
         return Err(CrossSlot.into());
     }
     let max_wait = parse_wait(&args[0])?;
-    let (locks, age) = parse_locks(connection, &args[1..])?;
+    let (locks, locking) = parse_locks(connection, &args[1..])?;
     let Connection { server, session, transaction, .. } = connection;
     let participant = transaction
         .participant
-        .get_or_insert_with(|| Box::new(Participant::new(server, session.tenant(), age)));
+        .get_or_insert_with(|| Box::new(Participant::new(server, session.tenant(), locking)));
     Ok(Reply::Integer(participant.acquire(server, &locks, max_wait).await?.into()))
 }
 
@@ -238,9 +258,13 @@ async fn prepare(connection: &mut Connection, args: &[Bytes]) -> Result<Reply, E
         return Err(CrossSlot.into());
     }
     let max_wait = parse_wait(&args[0])?;
-    let units = parse_parts(connection, &args[1..])?;
+    let (locking, parts) = parse_age(&args[1..])?;
+    if locking.can_undo() {
+        return Err(Error::Syntax);
+    }
+    let units = parse_parts(connection, parts)?;
     let Connection { server, session, transaction, .. } = connection;
-    let mut participant = Box::new(Participant::new(server, session.tenant(), None));
+    let mut participant = Box::new(Participant::new(server, session.tenant(), locking));
     if !participant.prepare(&ClientHost::new(server, session), session.caller(), units, max_wait).await? {
         return Ok(Reply::NullArray);
     }

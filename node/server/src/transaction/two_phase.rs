@@ -13,9 +13,8 @@ use super::{
     coordinator::Coordinator,
     execute::Outcome,
     link::{Claim, Client, CommitReplies},
-    locking::Failure,
+    locking::{Failure, new_locking},
     parts::Parts,
-    protocol::Locking,
 };
 use crate::{connection::Connection, error::Error, proxy};
 use futures_util::future::join_all;
@@ -40,7 +39,7 @@ pub(super) async fn run(
         server: &server,
         session: &session,
         upstream: &upstream,
-        locking: Locking::Keys,
+        locking: new_locking(&server, false),
     });
     let mut measured = proxy::MeasuredCommands::new(connection, commands);
     let results = measured.send(pin!(retry(&mut coordinator, parts))).await;

@@ -7,9 +7,9 @@
 use super::Interactive;
 use crate::{
     error::Error,
-    transaction::{link::Claim, locking::Failure, protocol::Locking},
+    transaction::{link::Claim, locking::Failure},
 };
-use predis_engine::{LockRequest, LockTarget, OwnedCommand};
+use predis_engine::{LockRequest, LockTarget, Locking, OwnedCommand};
 use predis_resp::Reply;
 use predis_types::{NodeId, PartitionId, limits::MAX_ARGS};
 use std::{collections::BTreeMap, time::Duration};
@@ -22,7 +22,7 @@ const LATE_LOCK_STEP: Duration = Duration::from_millis(10);
 /// time limit runs.
 const LATE_LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// After this many restarts a transaction without an age locks all keys, because those that it needs keep changing.
+/// After this many restarts a transaction that cannot be undone locks all keys, because those that it needs keep changing.
 const MAX_RESTARTS: u64 = 10;
 
 /// An attempt begins with whole slots if it wants more keys than this, which one request could not name.
@@ -47,7 +47,7 @@ fn merge(into: &mut LockRequest, added: &LockRequest) {
 impl<'a> Interactive<'a> {
     /// Returns true if the transaction's writes can be undone.
     pub(super) fn can_undo(&self) -> bool {
-        self.coordinator.client.locking.age().is_some()
+        self.coordinator.client.locking.can_undo()
     }
 
     /// Returns those of the targets that are not locked yet, by partition.
@@ -64,7 +64,7 @@ impl<'a> Interactive<'a> {
         let mut missing = LockRequest::new();
         for target in targets {
             let target =
-                if self.coordinator.client.locking == Locking::Slots { target.widened() } else { target };
+                if self.coordinator.client.locking == Locking::Legacy { target.widened() } else { target };
             let mut add = |partition| {
                 if !self.locks.held.get(&partition).is_some_and(|held| held.covers(&target)) {
                     missing.entry(partition).or_default().insert(target.clone());

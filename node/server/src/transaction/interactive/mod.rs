@@ -23,8 +23,7 @@ use super::{
     coordinator::Coordinator,
     execute::{Outcome, complete_unit},
     link::Client,
-    locking::Failure,
-    protocol::Locking,
+    locking::{Failure, new_locking},
 };
 use crate::{
     Server, Session, connection::Connection, error::Error, pipeline::routing::Location,
@@ -37,14 +36,13 @@ use predis_engine::{
     Caller, Escalation, LockRequest, LockSet, LockTarget, Outbox, OwnedCommand, Rejection, TransactionEvent,
     TransactionHost, TransactionReplies, WatchVersion,
 };
-use predis_meta::KEY_LOCKS_VERSION;
 use predis_resp::{CommandId, CommandSpec, Reply};
 use predis_types::{PartitionId, key_slot};
 use std::{io, pin::pin, sync::Arc};
 use tokio::time::Instant;
 use waiting::BlockedClient;
 
-/// The error of a script that cannot be undone, because the cluster is being upgraded to [`KEY_LOCKS_VERSION`].
+/// The error of a script that cannot be undone, because the cluster is being upgraded to [`predis_meta::KEY_LOCKS_VERSION`].
 const LOCK_TIMEOUT: &str = "ERR The script or transaction has written, and then could not lock a key that it had not declared. \
                             What it has written stays. Pass all keys of a script in KEYS.";
 
@@ -158,15 +156,8 @@ async fn run(
     job: &Job<'_>,
 ) -> Result<Option<Vec<Reply>>, Error> {
     let upstream = server.proxy.upstream(session)?;
-    let locking = if server.context.meta.published().state.metadata_version() < KEY_LOCKS_VERSION {
-        Locking::Slots
-    } else if job.kind == JobKind::Exec || job.blocked.is_some() || job.commands[0].spec.runs_script() {
-        // A blocking command needs the age only to get its turn among the many workers of a queue.
-        Locking::Undoable { age: server.context.clock.wall_us().max(1) }
-    } else {
-        // A single command has all of its locks before it writes.
-        Locking::Keys
-    };
+    // A single command has all of its locks before it writes.
+    let locking = new_locking(server, job.kind == JobKind::Exec || job.commands[0].spec.runs_script());
     let transaction = Interactive {
         coordinator: Coordinator::new(Client { server, session, upstream: &upstream, locking }),
         // The keys of other nodes cannot be tracked, so the client gets an invalidation for all of them instead.
