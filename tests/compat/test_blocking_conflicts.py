@@ -1,4 +1,4 @@
-"""A blocking command across slots that has to wait for locks gets its turn, keeps its timeout, and pops nothing for a lost client."""
+"""A pop across slots that waits for locks gets its turn, keeps its timeout, and takes nothing for a client that has left."""
 
 import socket
 import threading
