@@ -139,12 +139,17 @@ impl Failovers {
         Ok(())
     }
 
-    /// Records that a write has survived.
+    /// Records that a write has survived the failovers from `since` on.
     ///
     /// # Errors
     /// Fails if a write that was acknowledged before this one began is missing.
-    pub(super) fn keep(&mut self, (id, key): (PartitionId, &str), written: &Written) -> Result<(), String> {
-        let survived = |failover: &&mut Failover| written.acknowledged < failover.at;
+    pub(super) fn keep(
+        &mut self,
+        (id, key): (PartitionId, &str),
+        written: &Written,
+        since: Duration,
+    ) -> Result<(), String> {
+        let survived = |failover: &&mut Failover| written.acknowledged < failover.at && since <= failover.at;
         let mut of = self.of.get_mut(&id).into_iter().flatten().filter(survived);
         of.try_for_each(|failover| failover.survived(written.started, format!("{key} = {}", written.version)))
     }
@@ -226,7 +231,7 @@ mod tests {
     #[test]
     fn what_is_missing_is_an_end_of_what_was_written() {
         let mut failovers = failovers();
-        failovers.keep((P, "a"), &written(3, 4_000, 4_010)).unwrap();
+        failovers.keep((P, "a"), &written(3, 4_000, 4_010), Duration::ZERO).unwrap();
         assert_eq!(
             failovers.lose((P, "b"), &[written(7, 4_005, 4_015)], ms(7_000)),
             Ok(()),
@@ -237,8 +242,17 @@ mod tests {
             error,
             "c = 8, acknowledged at 3.99s, is missing after the failover at 6s; a = 3, begun at 4s, is there"
         );
-        assert!(failovers.keep((P, "d"), &written(9, 4_500, 4_510)).unwrap_err().contains("d = 9"));
-        assert_eq!(failovers.keep((P, "e"), &written(9, 6_100, 6_110)), Ok(()), "written afterwards");
+        assert!(
+            failovers
+                .keep((P, "d"), &written(9, 4_500, 4_510), Duration::ZERO)
+                .unwrap_err()
+                .contains("d = 9")
+        );
+        assert_eq!(
+            failovers.keep((P, "e"), &written(9, 6_100, 6_110), Duration::ZERO),
+            Ok(()),
+            "written afterwards"
+        );
     }
 
     #[test]

@@ -121,6 +121,14 @@ impl Losses {
         let mut since = self.of(key).iter().filter(|loss| loss.by + 2 * TICK >= started && loss.after <= at);
         since.any(Loss::resumed_from_replica)
     }
+
+    /// Returns the time just before the key's partition last resumed from a possibly stale replica, or zero.
+    pub(super) fn last_resumed_after(&self, key: &str) -> Duration {
+        self.of(key)
+            .iter()
+            .rfind(|loss| loss.resumed_from_replica())
+            .map_or(Duration::ZERO, |loss| loss.after)
+    }
 }
 
 /// The interval between polls.

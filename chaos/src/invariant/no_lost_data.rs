@@ -62,7 +62,10 @@ impl NoLostData {
         let lost = self.failovers.lose((partition, name), &missing, at);
         lost.map_err(|why| format!("{name} is {version:?} and no loss was declared: {why}"))?;
         match key.expected.last().filter(|written| Some(written.version) == version) {
-            Some(written) => self.failovers.keep((partition, name), written),
+            // A former primary's replica can bring back a write that an earlier failover has lost.
+            Some(written) => {
+                self.failovers.keep((partition, name), written, self.losses.last_resumed_after(name))
+            }
             None => Ok(()),
         }
     }
@@ -146,5 +149,26 @@ mod tests {
         write(&mut invariant, 5_300, 4);
         assert!(seen(&mut invariant, 5_400, read(Some(2))).is_err(), "there was no other failover");
         assert!(seen(&mut invariant, 5_500, read(None)).is_err(), "the first version is too old to be lost");
+    }
+
+    #[test]
+    fn a_write_after_a_lost_one_returns_only_from_a_replica_that_resumes_after_the_failover() {
+        let read_later_write = |losses| {
+            let mut invariant = NoLostData { losses, ..NoLostData::default() };
+            write(&mut invariant, 4_000, 1);
+            let (started, key) = (Duration::from_millis(4_500), "later".to_owned());
+            seen(&mut invariant, 4_510, Observed::KeyWritten { started, key: key.clone(), version: 1 })
+                .unwrap();
+            invariant.failovers.failed_over(PartitionId(0), Duration::from_millis(5_000));
+            seen(&mut invariant, 5_100, read(None)).unwrap();
+            seen(&mut invariant, 9_000, Observed::KeyRead { key, version: Some(1) })
+        };
+        assert_eq!(read_later_write(Losses::recovered(8_000, Some("east"))), Ok(()));
+        assert!(
+            read_later_write(Losses::recovered(1_000, Some("east"))).is_err(),
+            "it resumed before the failover"
+        );
+        assert!(read_later_write(Losses::at(&[8_000])).is_err(), "it restarted empty");
+        assert!(read_later_write(Losses::at(&[])).is_err());
     }
 }
