@@ -64,7 +64,8 @@ def test_a_pop_times_out_while_it_waits_for_a_lock(cluster):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("has_waited", [False, True], ids=["first try", "later try"])
-def test_a_worker_that_leaves_while_it_waits_for_a_lock_takes_no_job(cluster, has_waited):
+@pytest.mark.parametrize("keeps_lock", [True, False], ids=["the lock stays", "the lock follows"])
+def test_a_worker_that_leaves_while_it_waits_for_a_lock_takes_no_job(cluster, has_waited, keeps_lock):
     ready, locked, _ = one_key_per_node(cluster)
     pop = encode("BLPOP", ready, locked, 0)
     worker = Client(cluster[2].port)
@@ -77,7 +78,9 @@ def test_a_worker_that_leaves_while_it_waits_for_a_lock_takes_no_job(cluster, ha
             if not has_waited:
                 worker.send(pop)
             wait_until(lambda: is_popping(cluster[2]), "the command has arrived")
-        wait_until(lambda: not is_popping(cluster[2]), "the worker is gone")
+        if keeps_lock:
+            wait_until(lambda: not is_popping(cluster[2]), "the worker has stopped waiting")
+    wait_until(lambda: not is_popping(cluster[2]), "the worker is gone")
     assert cluster[0].client.lrange(ready, 0, -1) == ["job"]
 
 

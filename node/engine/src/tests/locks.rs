@@ -38,13 +38,13 @@ impl Part {
     }
 
     fn try_lock(&self, rig: &Rig) -> Result<Option<HeldLocks>, Rejection> {
-        let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Locking::Legacy);
+        let locks = rig.engine.executor.new_locks(TENANT, LIFETIME, Locking::InTurn { age: 1 });
         match self
             .with(|parts| finished(rig.engine.executor.prepare(caller(), &locks, parts, Duration::ZERO)))
         {
             Ok(is_unchanged) => Ok(is_unchanged.then_some(locks)),
             Err(LockError::Rejected(rejection)) => Err(rejection),
-            Err(LockError::HeldByOlder) => panic!("only a transaction with an age gives way"),
+            Err(LockError::HeldByOlder) => panic!("no older transaction is in line"),
         }
     }
 

@@ -3,7 +3,13 @@
 use super::{Connection, READ_CHUNK_BYTES};
 use crate::{clients::session::Signal, connection::buffers};
 use bytes::BytesMut;
-use std::{future::poll_fn, io, pin::pin, sync::atomic::Ordering::Relaxed, task::Poll};
+use std::{
+    future::poll_fn,
+    io,
+    pin::{Pin, pin},
+    sync::atomic::Ordering::Relaxed,
+    task::Poll,
+};
 
 impl Connection {
     /// Waits for a future that may never resolve, such as the reply to BLPOP. Earlier replies are flushed first, and push
@@ -49,6 +55,30 @@ impl Connection {
             Box::pin(self.flush_with_pushes()).await?;
         };
         // Time spent blocked does not count as idle time.
+        self.record_read(0);
+        result
+    }
+
+    /// Waits for a future that must not be dropped, and calls `on_disconnect` if the client disconnects or is killed meanwhile.
+    /// Replies must have been flushed.
+    pub(crate) async fn wait_to_end<T>(
+        &mut self,
+        mut future: Pin<&mut impl Future<Output = T>>,
+        on_disconnect: impl FnOnce(),
+    ) -> T {
+        self.release_buffers();
+        self.session.suspend_idle_timer();
+        let Connection { session, socket, .. } = self;
+        let mut on_disconnect = Some(on_disconnect);
+        let result = poll_fn(|cx| {
+            // The client is checked first, so that the future learns of a disconnect that arrives together with its own event.
+            let has_left = |_: &mut _| session.poll_killed(cx) || !socket.read_ahead(READ_CHUNK_BYTES, cx);
+            if let Some(notify) = on_disconnect.take_if(has_left) {
+                notify();
+            }
+            future.as_mut().poll(cx)
+        })
+        .await;
         self.record_read(0);
         result
     }

@@ -158,19 +158,6 @@ async fn execute(connection: &mut Connection, blocked: &mut Blocked) -> io::Resu
     Ok(())
 }
 
-/// Awaits a try across slots to its end, and tells it if its client disconnects meanwhile.
-async fn finish_try<T>(
-    connection: &mut Connection,
-    client: &BlockedClient,
-    mut attempt: Pin<&mut impl Future<Output = T>>,
-) -> T {
-    if let Ok(result) = connection.wait_while_connected(false, attempt.as_mut()).await {
-        return result;
-    }
-    client.record_disconnect();
-    attempt.await
-}
-
 impl Blocked {
     /// Checks the command against its user's permissions, if they have changed. That includes a forwarded command, so that the
     /// primary does not pop an element for it while its proxy is giving it up.
@@ -269,11 +256,11 @@ impl Blocked {
         let server = connection.server.clone();
         let session = connection.session.clone();
         let mut client = BlockedClient::default();
+        // Nothing is written during a try, because a client that reads slowly would prolong its locks.
+        Box::pin(connection.flush()).await?;
         loop {
-            // Nothing is written during a try, because a client that reads slowly would prolong its locks.
-            Box::pin(connection.flush()).await?;
             let attempt = self.try_across_slots(&server, &session, &client);
-            let result = finish_try(connection, &client, pin!(attempt)).await;
+            let result = connection.wait_to_end(pin!(attempt), || client.record_disconnect()).await;
             let (upstream, probes) = match result {
                 Ok(ControlFlow::Continue(_)) if client.has_left() => {
                     return Err(io::ErrorKind::ConnectionAborted.into());

@@ -28,6 +28,8 @@ pub(super) struct Coordinator<'a> {
     pub(super) links: Vec<Link<'a>>,
     /// Whether the attempt has had no effect that cannot be undone, so that it can be made again.
     pub(super) may_restart: bool,
+    /// Whether the transaction has had to wait for one of its first locks, or for another attempt.
+    pub(super) was_delayed: bool,
     pub(super) usage: CrossSlotUsage,
     backoff: Backoff,
     /// Keeps the node from closing the client's connection when it stops.
@@ -43,6 +45,7 @@ impl<'a> Coordinator<'a> {
             client,
             links: Vec::new(),
             may_restart: true,
+            was_delayed: false,
             usage: CrossSlotUsage { calls: 1, ..CrossSlotUsage::default() },
             backoff: Backoff::new(),
             _running: client.server.handover.begin_transaction(),
@@ -64,9 +67,35 @@ impl<'a> Coordinator<'a> {
         let began = Instant::now();
         self.links = claims.into_iter().map(|(node, claim)| Link::new(self.client, node, claim)).collect();
         let max_wait = if self.client.session.may_block() { MAX_LOCK_WAIT } else { MAX_SHARED_LOCK_WAIT };
-        let result = lock_in_order(&mut self.links, max_wait).await;
+        let result = self.lock_in_order(max_wait).await;
         self.usage.lock_wait += began.elapsed();
         result
+    }
+
+    async fn lock_in_order(&mut self, max_wait: Duration) -> Result<(), Failure> {
+        let mut unlocked = &mut self.links[..];
+        while !unlocked.is_empty() {
+            let mut attempts = Vec::with_capacity(unlocked.len());
+            for link in unlocked.iter_mut() {
+                attempts.push(link.lock(Duration::ZERO));
+            }
+            let mut first_contended = None;
+            for (index, result) in join_all(attempts).await.into_iter().enumerate() {
+                match result {
+                    Err(failure) if failure.is_conflict() => {
+                        first_contended = first_contended.or(Some(index))
+                    }
+                    result => result?,
+                }
+            }
+            let Some(index) = first_contended else { break };
+            self.was_delayed = true;
+            let (earlier, later) = unlocked.split_at_mut(index + 1);
+            unlock_all(later, Writes::Keep).await;
+            earlier[index].lock(max_wait).await?;
+            unlocked = later;
+        }
+        Ok(())
     }
 
     /// Takes further locks on one node, out of order.
@@ -131,30 +160,9 @@ impl<'a> Coordinator<'a> {
             }
         }
         self.usage.lock_wait += began.elapsed();
+        self.was_delayed = true;
         Ok(())
     }
-}
-
-async fn lock_in_order(mut unlocked: &mut [Link<'_>], max_wait: Duration) -> Result<(), Failure> {
-    while !unlocked.is_empty() {
-        let mut attempts = Vec::with_capacity(unlocked.len());
-        for link in unlocked.iter_mut() {
-            attempts.push(link.lock(Duration::ZERO));
-        }
-        let mut first_contended = None;
-        for (index, result) in join_all(attempts).await.into_iter().enumerate() {
-            match result {
-                Err(failure) if failure.is_conflict() => first_contended = first_contended.or(Some(index)),
-                result => result?,
-            }
-        }
-        let Some(index) = first_contended else { break };
-        let (earlier, later) = unlocked.split_at_mut(index + 1);
-        unlock_all(later, Writes::Keep).await;
-        earlier[index].lock(max_wait).await?;
-        unlocked = later;
-    }
-    Ok(())
 }
 
 /// Releases the locks on all nodes at once. Returns false if writes that were to be undone may have stayed.

@@ -263,7 +263,7 @@ impl<'a> Interactive<'a> {
         }
         let mut replies = Vec::with_capacity(job.commands.len());
         self.lock_wanted().await?;
-        if job.blocked.is_some_and(BlockedClient::must_take_nothing) {
+        if job.blocked.is_some_and(|client| client.must_take_nothing(self.coordinator.was_delayed)) {
             return Ok(vec![Reply::Null]);
         }
         if job.kind == JobKind::Exec {

@@ -75,10 +75,10 @@ impl BlockedClient {
         self.has_left() || self.retry_until.is_some_and(|deadline| deadline <= Instant::now())
     }
 
-    /// Returns true if a try should end although it has its locks. As in Redis, the first one also serves a client that has closed
-    /// only its sending side.
-    pub(super) fn must_take_nothing(&self) -> bool {
-        self.has_waited() && self.has_left()
+    /// Returns true if a try should end although it has its locks. As in Redis, a command that has waited neither for data nor for
+    /// locks is served, because its client may have closed only its sending side.
+    pub(super) fn must_take_nothing(&self, was_delayed: bool) -> bool {
+        self.has_left() && (was_delayed || self.has_waited())
     }
 }
 
