@@ -230,7 +230,11 @@ class Wire:
                     except BlockingIOError:
                         pass
                 try:
-                    received += client.socket.recv(MIB)
+                    if not (chunk := client.socket.recv(MIB)):
+                        break
+                    received += chunk
+                    # Only a silence fails the check, because the rate through so small a window depends on the machine.
+                    end = time.monotonic() + 60
                 except BlockingIOError:
                     time.sleep(0.0005)
             self.checks.that(received == reply * count, f"{len(received)} of {want} bytes of PONGs came")
