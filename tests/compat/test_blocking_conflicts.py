@@ -17,7 +17,7 @@ from .test_script_conflicts import holding
 
 # Each takes a job from the second of two queues on different nodes, and returns its number.
 POPS = {
-    "blocking": lambda client, keys: client.must("BLPOP", *keys, 2)[1],
+    "blocking": lambda client, keys: client.must("BLPOP", *keys, 0)[1],
     "command": lambda client, keys: client.must("LMPOP", 2, *keys, "LEFT")[1][0],
     "transaction": lambda client, keys: transact(client, ("LPOP", keys[0]), ("LPOP", keys[1]))[1],
     "script": lambda client, keys: client.must("EVAL", "return redis.call('LPOP', KEYS[2])", 2, *keys),
@@ -59,6 +59,15 @@ def test_a_pop_times_out_while_it_waits_for_a_lock(cluster):
         with holding(cluster[1], locked):
             cluster[0].client.rpush(ready, "job")
             assert worker.reply() is None
+    assert cluster[0].client.lrange(ready, 0, -1) == ["job"]
+
+
+@pytest.mark.quick
+def test_a_pop_times_out_if_it_never_gets_its_locks(cluster):
+    ready, locked, _ = one_key_per_node(cluster)
+    cluster[0].client.rpush(ready, "job")
+    with holding(cluster[1], locked), Client(cluster[2].port) as worker:
+        assert worker.call("BLPOP", ready, locked, 0.1) is None
     assert cluster[0].client.lrange(ready, 0, -1) == ["job"]
 
 

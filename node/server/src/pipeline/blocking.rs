@@ -255,7 +255,7 @@ impl Blocked {
     async fn wait_across_slots(&mut self, connection: &mut Connection) -> io::Result<Result<Reply, Error>> {
         let server = connection.server.clone();
         let session = connection.session.clone();
-        let mut client = BlockedClient::default();
+        let mut client = BlockedClient::new(self.deadline);
         // Nothing is written during a try, because a client that reads slowly would prolong its locks.
         Box::pin(connection.flush()).await?;
         loop {
@@ -280,7 +280,7 @@ impl Blocked {
             if let Some(reply) = self.wait_for(connection, wait).await? {
                 return Ok(Ok(reply));
             }
-            client.record_wait(self.deadline);
+            client.record_wait();
         }
     }
 

@@ -191,15 +191,18 @@ impl<'a> Interactive<'a> {
                 Ok(replies) => break Ok(Some(replies)),
                 Err(failure) => failure,
             };
+            let is_conflict = failure.is_conflict();
             // The scripts behind this one on a shared connection could not take their places in the queue while it waits.
-            let needs_own_connection = failure.is_conflict() && !self.caller.may_block;
+            let needs_own_connection = is_conflict && !self.caller.may_block;
             let retry = self.coordinator.prepare_retry(failure).await;
             if self.coordinator.may_restart {
                 self.outbox = Outbox::default();
             }
             match retry {
                 Ok(()) if needs_own_connection => break Err(Error::WouldBlock),
-                Ok(()) if job.blocked.is_some_and(BlockedClient::has_stopped_waiting) => break Ok(None),
+                Ok(()) if job.blocked.is_some_and(|client| client.has_stopped_waiting(is_conflict)) => {
+                    break Ok(None);
+                }
                 Ok(()) => self.caller.database = database,
                 Err(Failure::WatchChanged) => break Ok(None),
                 Err(failure) => break Err(failure.into_error(job.kind == JobKind::Exec)),

@@ -43,18 +43,27 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a node could not be watched, so that the command does not spin.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
+/// How long a command's first try waits for locks, even if its timeout is shorter. So a brief conflict does not make keys with data
+/// look empty.
+const MIN_FIRST_LOCK_WAIT: Duration = Duration::from_secs(1);
+
 /// What a try knows about its client. A try may wait long for locks, and an element that it pops for nobody is lost.
-#[derive(Default)]
 pub(crate) struct BlockedClient {
-    /// The command's deadline, once it has found nothing. The first try has none, because nil would mean that the keys are empty.
-    retry_until: Option<Instant>,
+    deadline: Instant,
+    /// When the first try began, or `None` once the command has found nothing.
+    first_try_since: Option<Instant>,
     has_left: AtomicBool,
 }
 
 impl BlockedClient {
-    /// Records that the command has found nothing, and is tried again until `deadline`.
-    pub(crate) fn record_wait(&mut self, deadline: Instant) {
-        self.retry_until = Some(deadline);
+    /// Begins the first try of a command that times out at `deadline`.
+    pub(crate) fn new(deadline: Instant) -> BlockedClient {
+        BlockedClient { deadline, first_try_since: Some(Instant::now()), has_left: AtomicBool::new(false) }
+    }
+
+    /// Records that the command has found nothing, and has waited for data.
+    pub(crate) fn record_wait(&mut self) {
+        self.first_try_since = None;
     }
 
     /// Records that the client has disconnected or was killed.
@@ -67,12 +76,15 @@ impl BlockedClient {
     }
 
     pub(super) fn has_waited(&self) -> bool {
-        self.retry_until.is_some()
+        self.first_try_since.is_none()
     }
 
-    /// Returns true if a try that has not got its locks should end.
-    pub(super) fn has_stopped_waiting(&self) -> bool {
-        self.has_left() || self.retry_until.is_some_and(|deadline| deadline <= Instant::now())
+    /// Returns true if a try that has not got its locks should end. A client gives up soon after its command's timeout, so a later
+    /// pop could be lost. But a first try waits for an unavailable partition, as a command on one slot does.
+    pub(super) fn has_stopped_waiting(&self, is_conflict: bool) -> bool {
+        let may_time_out =
+            self.first_try_since.is_none_or(|since| is_conflict && since.elapsed() >= MIN_FIRST_LOCK_WAIT);
+        self.has_left() || may_time_out && self.deadline <= Instant::now()
     }
 
     /// Returns true if a try should end although it has its locks. As in Redis, a command that has waited neither for data nor for
@@ -257,4 +269,33 @@ pub(crate) async fn execute_await(connection: &mut Connection, request: &OwnedCo
     // Time spent waiting does not count as the command's latency.
     connection.restart_timer();
     connection.complete(request.spec, result).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::advance;
+
+    const SHORT: Duration = Duration::from_millis(10);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_first_try_times_out_only_in_a_lasting_conflict() {
+        let [short, long] =
+            [SHORT, 2 * MIN_FIRST_LOCK_WAIT].map(|timeout| BlockedClient::new(Instant::now() + timeout));
+        advance(SHORT).await;
+        assert!(!short.has_stopped_waiting(true));
+        advance(MIN_FIRST_LOCK_WAIT).await;
+        assert!(short.has_stopped_waiting(true));
+        assert!(!short.has_stopped_waiting(false), "a partition is unavailable");
+        assert!(!long.has_stopped_waiting(true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_later_try_ends_at_the_deadline() {
+        let mut client = BlockedClient::new(Instant::now() + SHORT);
+        client.record_wait();
+        assert!(!client.has_stopped_waiting(true));
+        advance(SHORT).await;
+        assert!(client.has_stopped_waiting(false));
+    }
 }
