@@ -96,6 +96,31 @@ def test_quorum_partitions_need_an_operator_to_resume_from_a_snapshot_after_a_cr
     assert node.client.get("unsaved") is None
 
 
+def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
+    cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
+    STRINGS.replicate(cluster)
+    majority, last = Cluster(cluster[:2]), cluster[2]
+    last_id = cluster.member(last)["id"]
+    owned = {partition["id"] for partition in cluster.status()["partitions"] if partition["primary"] == last_id}
+    # The last node can neither hand over its partitions nor record its clean stop.
+    with last.paused():
+        majority.stop()
+    last.stop()
+    for node in majority:
+        node.spawn()
+
+    def only_its_partitions_wait():
+        vacant = {partition["id"] for partition in majority.status()["partitions"] if not partition["primary"]}
+        return vacant == owned == waiting_for(majority, "holder")
+
+    wait_until(only_its_partitions_wait, "the other partitions have resumed", timeout=50)
+    assert_stays(only_its_partitions_wait, "the last node is awaited", OBSERVATION_S)
+    last.spawn()
+    cluster.settle()
+    assert_kept(last.client, STRINGS)
+    assert cluster.status()["partitions_lost"] == 0
+
+
 def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resuming(lab):
     cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
     STRINGS.replicate(cluster)

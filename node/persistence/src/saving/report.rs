@@ -10,7 +10,7 @@ use predis_proto::replica::{SavedCopy, SavedReply, SavedRequest};
 use predis_types::{PartitionId, lock};
 use std::{collections::BTreeMap, time::Duration};
 
-/// How long after starting with saved keys a node asks the Raft leader to wait for the other nodes, in microseconds.
+/// How long after starting with keys on disk a node asks the Raft leader to wait for the other nodes, in microseconds.
 const WAIT_FOR_PEERS_US: u64 = 60_000_000;
 
 /// How long a request waits for this node to apply the cluster metadata that the sender already has.
@@ -56,13 +56,17 @@ pub fn report<'a>(serving: &'a NodeStorage, request: &'a SavedRequest) -> Pendin
             is_first_incarnation && serving.clock.mono_us() < serving.booted_us + WAIT_FOR_PEERS_US;
         let has_no_in_sync_replica =
             || state.partitions().iter().all(|partition| !partition.in_sync.contains(&serving.identity));
-        let has_saves = start.has_snapshots || !start.current.is_empty();
+        // A clean stop saves nothing that is in the append-only log.
+        let has_keys_on_disk = start.has_snapshots
+            || !start.current.is_empty()
+            || start.has_stopped && append_log::is_enabled(&state);
         SavedReply {
             incarnation: serving.identity.incarnation.0,
             is_loading,
             is_log_damaged: serving.engine.log.is_damaged(),
             has_stopped: is_first_incarnation && start.has_stopped,
-            expects_others: has_just_started && (has_saves || start.has_stopped && has_no_in_sync_replica()),
+            expects_others: has_just_started
+                && (has_keys_on_disk || start.has_stopped && has_no_in_sync_replica()),
             copies: in_memory.iter().map(|(id, saved)| describe(&state, *id, saved)).collect(),
             on_disk: lock(&serving.saves.on_disk)
                 .iter()
