@@ -28,6 +28,10 @@ def is_popping(node):
     return any(client["cmd"] == "blpop" for client in node.client.client_list())
 
 
+def refused_locks(node):
+    return node.client.info("errorstats").get("errorstat_TRYAGAIN", {}).get("count", 0)
+
+
 @pytest.mark.parametrize("kinds", [["blocking"], list(POPS)], ids=["blocking pops", "all kinds"])
 def test_no_worker_starves_while_many_pop_from_the_same_queues(cluster, kinds):
     workers, jobs = 60, 1500
@@ -86,7 +90,8 @@ def test_a_worker_that_leaves_while_it_waits_for_a_lock_takes_no_job(cluster, ha
             cluster[0].client.rpush(ready, "job")
             if not has_waited:
                 worker.send(pop)
-            wait_until(lambda: is_popping(cluster[2]), "the command has arrived")
+            # A second request shows that the worker's node has got the first refusal.
+            wait_until(lambda: refused_locks(cluster[1]) >= 2, "the worker waits for the lock")
         if keeps_lock:
             wait_until(lambda: not is_popping(cluster[2]), "the worker has stopped waiting")
     wait_until(lambda: not is_popping(cluster[2]), "the worker is gone")
