@@ -1,22 +1,24 @@
 //! A connection that waits for something other than its socket, such as data for BLPOP or the end of CLIENT PAUSE.
 
-use super::{Connection, READ_CHUNK_BYTES};
-use crate::{clients::session::Signal, connection::buffers};
+use super::{Connection, READ_CHUNK_BYTES, socket::Socket};
+use crate::{
+    clients::session::{Session, Signal},
+    connection::buffers,
+};
 use bytes::BytesMut;
 use std::{
     future::poll_fn,
     io,
     pin::{Pin, pin},
     sync::atomic::Ordering::Relaxed,
-    task::Poll,
+    task::{Context, Poll},
 };
 
 impl Connection {
     /// Waits for a future that may never resolve, such as the reply to BLPOP. Earlier replies are flushed first, and push
     /// messages are delivered meanwhile if `delivers_pushes` is set.
     ///
-    /// Fails if the client disconnects or is killed. To notice a disconnect, the socket is read ahead; once a full chunk has
-    /// been buffered, the client is assumed to be still there.
+    /// Fails if the client disconnects or is killed.
     pub(crate) async fn wait_while_connected<T>(
         &mut self,
         delivers_pushes: bool,
@@ -39,11 +41,8 @@ impl Connection {
                 let has_push = delivers_pushes && session.poll_signal(cx) == Poll::Ready(Signal::Push);
                 match future.as_mut().poll(cx) {
                     Poll::Ready(value) => Poll::Ready(Some(Ok(value))),
-                    _ if session.poll_killed(cx) => {
+                    _ if poll_disconnected(session, socket, cx) => {
                         Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())))
-                    }
-                    _ if !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
-                        Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())))
                     }
                     _ if has_push => Poll::Ready(None),
                     _ => Poll::Pending,
@@ -72,8 +71,7 @@ impl Connection {
         let mut on_disconnect = Some(on_disconnect);
         let result = poll_fn(|cx| {
             // The client is checked first, so that the future learns of a disconnect that arrives together with its own event.
-            let has_left = |_: &mut _| session.poll_killed(cx) || !socket.read_ahead(READ_CHUNK_BYTES, cx);
-            if let Some(notify) = on_disconnect.take_if(has_left) {
+            if let Some(notify) = on_disconnect.take_if(|_| poll_disconnected(session, socket, cx)) {
                 notify();
             }
             future.as_mut().poll(cx)
@@ -96,7 +94,7 @@ impl Connection {
         let Connection { session, socket, input, .. } = self;
         let event = poll_fn(|cx| match future.as_mut().poll(cx) {
             Poll::Ready(value) => Poll::Ready(Ok(Some(value))),
-            _ if session.poll_killed(cx) || !socket.read_ahead(READ_CHUNK_BYTES, cx) => {
+            _ if poll_disconnected(session, socket, cx) => {
                 Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
             }
             _ if !input.is_empty() || socket.ahead_bytes() > 0 => Poll::Ready(Ok(None)),
@@ -118,4 +116,10 @@ impl Connection {
         buffered.query.store((self.input.len() + self.socket.ahead_bytes()) as u64, Relaxed);
         buffered.query_free.store((self.input.capacity() - self.input.len()) as u64, Relaxed);
     }
+}
+
+/// Returns true if the client has disconnected or was killed. To notice a disconnect, the socket is read ahead; once a full
+/// chunk has been buffered, the client is assumed to be still there.
+fn poll_disconnected(session: &Session, socket: &mut Socket, cx: &mut Context<'_>) -> bool {
+    session.poll_killed(cx) || !socket.read_ahead(READ_CHUNK_BYTES, cx)
 }
