@@ -26,6 +26,10 @@ def held_only_by(cluster, nodes):
     return {partition["id"] for partition in cluster.status()["partitions"] if set(partition["in_sync"]) <= ids}
 
 
+def without_primary(status):
+    return {partition["id"] for partition in status["partitions"] if not partition["primary"]}
+
+
 def waiting_for(cluster, reason):
     """Returns the partitions that wait. Fails if one has restarted instead."""
     status = cluster.status()
@@ -102,6 +106,7 @@ def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
     majority, last = Cluster(cluster[:2]), cluster[2]
     last_id = cluster.member(last)["id"]
     owned = {partition["id"] for partition in cluster.status()["partitions"] if partition["primary"] == last_id}
+    assert owned
     # The last node can neither hand over its partitions nor record its clean stop.
     with last.paused():
         majority.stop()
@@ -110,8 +115,7 @@ def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
         node.spawn()
 
     def only_its_partitions_wait():
-        vacant = {partition["id"] for partition in majority.status()["partitions"] if not partition["primary"]}
-        return vacant == owned == waiting_for(majority, "holder")
+        return without_primary(majority.status()) == owned == waiting_for(majority, "holder")
 
     wait_until(only_its_partitions_wait, "the other partitions have resumed", timeout=50)
     assert_stays(only_its_partitions_wait, "the last node is awaited", OBSERVATION_S)
@@ -135,9 +139,8 @@ def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resu
 
         def only_the_third_node_is_awaited():
             status = majority[0].status()
-            vacant = [partition for partition in status["partitions"] if not partition["primary"]]
             waits = [(wait["reason"], wait["nodes"], len(wait["partitions"])) for wait in status["waits"]]
-            return waits == [("holder", [third], len(vacant))]
+            return waits == [("holder", [third], len(without_primary(status)))]
 
         wait_until(only_the_third_node_is_awaited, "the other partitions have resumed")
         return majority[0].ctl_json("cluster", "accept-loss")
