@@ -76,6 +76,19 @@ def test_a_replicated_node_stays_close_to_its_budget(lab, budget_mib):
     assert peak < 1.05 * budget_mib + 40
 
 
+def test_a_full_cache_evicts_nothing_right_after_a_flush(lab):
+    cluster = lab.cluster(bootstrap_flags=["--partitions", 16])
+    node = cluster[0]
+    # With a budget this small, each batch of writes makes the replicas report that they are too full.
+    node.ctl("tenants", "update", "default", "--memory", "512kb")
+    cluster.settle()
+    for _ in range(100):
+        fill(node.client, 4000, "flood", 200)
+        node.client.flushall()
+        fill(node.client, 200, "fresh", 200)
+        assert not missing_keys(node.client, 200, "fresh", 200)
+
+
 @pytest.mark.parametrize("source", ["log", "saved keys", "full sync"])
 def test_loading_keys_takes_no_more_memory_than_writing_them(lab, source):
     count = 500_000

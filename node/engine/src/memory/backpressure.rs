@@ -7,8 +7,15 @@
 //! A primary stops growing as soon as one of its replicas is too full, and then shrinks in proportion to the excess. The cap
 //! is lifted as soon as all of its replicas have free memory again, so that nothing is evicted needlessly. Primaries do not
 //! coordinate with each other. All utilizations and caps are in thousandths.
+//!
+//! A report describes the past, and may arrive after a flush has emptied the primaries. So a cap starts from their recent peak
+//! usage. The current usage would leave an empty cache without memory.
 
-use super::{Memory, table::FULL_PERMILLE, tenants::PrimaryUsage};
+use super::{
+    Memory,
+    table::{FULL_PERMILLE, Tenant},
+    tenants::PrimaryUsage,
+};
 use crate::partitions::ReplicationQueue;
 use predis_types::{Replica, TenantId, lock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +53,17 @@ fn next_cap(cap: u32, utilization: u32) -> u32 {
     next.clamp(MIN_CAP, FULL_PERMILLE)
 }
 
+/// Returns the tenants whose utilization is at least `threshold` in `report`, but not in `other`.
+fn only_in(
+    report: &UtilizationByTenant,
+    other: &UtilizationByTenant,
+    threshold: u32,
+) -> impl Iterator<Item = TenantId> {
+    let reaches = move |utilization: &u32| *utilization >= threshold;
+    let tenants = report.iter().filter(move |(_, utilization)| reaches(utilization)).map(|(id, _)| *id);
+    tenants.filter(move |id| !other.get(id).is_some_and(reaches))
+}
+
 impl Memory {
     /// Returns this node's replica utilization, in thousandths, for each tenant whose replicas use more than half of their
     /// limit.
@@ -65,34 +83,42 @@ impl Memory {
         if queue.is_closed() {
             return;
         }
-        let is_too_full = |report: &UtilizationByTenant, id: &TenantId| {
-            report.get(id).is_some_and(|utilization| *utilization > HIGH_WATERMARK)
-        };
-        let was_too_full =
-            |id: &TenantId| reports.get(&queue.to).is_some_and(|previous| is_too_full(previous, id));
-        let newly_full: Vec<TenantId> =
-            report.keys().copied().filter(|id| is_too_full(&report, id) && !was_too_full(id)).collect();
-        reports.insert(queue.to, report);
+        let previous = reports.entry(queue.to).or_default();
+        let newly_full: Vec<TenantId> = only_in(&report, previous, HIGH_WATERMARK + 1).collect();
+        let has_freed_memory = only_in(previous, &report, LOW_WATERMARK).next().is_some();
+        for id in report.keys() {
+            if let Some(tenant) = self.tenants.load().tenants.get(id) {
+                tenant.sample_primary_peak();
+            }
+        }
+        *previous = report;
         drop(reports);
+        if has_freed_memory {
+            self.lift_needless_caps();
+        }
         // The primaries stop growing at once. By the next periodic adjustment they could overfill a small node many times
         // over.
         if !newly_full.is_empty() {
             let _update_guard = self.tenants.lock_for_update();
-            self.tenants.update_primary_caps(|id, PrimaryUsage { cap, used }| {
-                if newly_full.contains(&id) { cap.min(used.max(MIN_CAP)) } else { cap }
+            self.tenants.update_primary_caps(|id, PrimaryUsage { cap, peak }| {
+                if newly_full.contains(&id) { cap.min(peak.max(MIN_CAP)) } else { cap }
             });
         }
     }
 
     /// Forgets the reports of nodes other than `targets`, and lifts the caps that only those have justified.
     pub(super) fn retain_reports(&self, targets: &BTreeSet<Replica>) {
-        let _update_guard = self.tenants.lock_for_update();
-        let mut reports = lock(&self.utilization_reports);
-        let count = reports.len();
-        reports.retain(|replica, _| targets.contains(replica));
-        if reports.len() == count {
-            return;
+        let forgotten =
+            lock(&self.utilization_reports).extract_if(.., |replica, _| !targets.contains(replica)).count();
+        if forgotten > 0 {
+            self.lift_needless_caps();
         }
+    }
+
+    /// Lifts the caps of the tenants whose replicas all have free memory.
+    fn lift_needless_caps(&self) {
+        let _update_guard = self.tenants.lock_for_update();
+        let reports = lock(&self.utilization_reports);
         let full = reports.values().flatten().filter(|(_, utilization)| **utilization >= LOW_WATERMARK);
         let full: BTreeSet<TenantId> = full.map(|(id, _)| *id).collect();
         drop(reports);
@@ -109,17 +135,18 @@ impl Memory {
         let highest = consume_reports(lock(&self.utilization_reports).values_mut());
         let table = self.tenants.load();
         let limits: Vec<_> = table.ids().filter_map(|id| Some((id, table.pool(id)?.budget()))).collect();
-        self.tenants.update_primary_caps(|id, PrimaryUsage { cap, used }| {
+        self.tenants.update_primary_caps(|id, PrimaryUsage { cap, peak }| {
             let utilization = highest.get(&id).copied().unwrap_or(REPORT_THRESHOLD);
-            // A reduction starts from the actual usage, because lowering a cap that is not reached would free nothing. Without
+            // A reduction starts from the usage, because lowering a cap that is not reached would free nothing. Without
             // eviction the usage does not follow the cap, so reductions must not accumulate.
             let base = match utilization > HIGH_WATERMARK {
-                true if table.can_evict(id) => cap.min(used),
-                true => used,
+                true if table.can_evict(id) => cap.min(peak),
+                true => peak,
                 false => cap,
             };
             next_cap(base, utilization)
         });
+        table.tenants.values().for_each(Tenant::decay_primary_peak);
         drop(update_guard);
         self.rebalance_beside_writes(&limits);
     }

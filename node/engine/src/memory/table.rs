@@ -41,6 +41,8 @@ pub(super) struct Tenant {
     /// The most that the primaries may use, in thousandths of `total_bytes`. It is lowered while their replicas on other
     /// nodes are short of memory.
     pub(super) primary_cap: Arc<AtomicU32>,
+    /// The highest usage of the primaries that has recently been sampled, in bytes. Each adjustment of the cap halves it.
+    pub(super) primary_peak: Arc<AtomicU64>,
     /// The overdraft that was in use when partitions last changed roles. It counts as budget until a write causes an eviction,
     /// so that a failover or a drain evicts nothing.
     pub(super) kept_overdraft: Arc<AtomicU64>,
@@ -83,6 +85,17 @@ impl Tenant {
         self.primary_pool.set_budget(self.primary_pool.budget().saturating_add(bytes));
         let cap = self.primary_cap.load(Relaxed) + self.permille_of_budget(bytes);
         self.primary_cap.store(cap.min(FULL_PERMILLE), Relaxed);
+    }
+
+    /// Samples the usage of the primaries, and returns their recent peak in bytes.
+    pub(super) fn sample_primary_peak(&self) -> u64 {
+        let used = self.primary_pool.used();
+        self.primary_peak.fetch_max(used, Relaxed).max(used)
+    }
+
+    /// Halves the recent peak, so that it follows a usage that has fallen.
+    pub(super) fn decay_primary_peak(&self) {
+        self.primary_peak.update(Relaxed, Relaxed, |peak| peak / 2);
     }
 
     /// Returns `bytes` in thousandths of the tenant's budget, rounded up.

@@ -4,9 +4,8 @@
 //! registry never touches partitions or keys.
 
 use super::{
-    budget_split::BudgetSplit,
     models::Models,
-    table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable},
+    table::{FULL_PERMILLE, PartitionCounts, Tenant, TenantTable, UNLIMITED},
 };
 use arc_swap::{ArcSwap, Guard};
 use predis_model::comparison::Objective;
@@ -37,8 +36,8 @@ pub(super) enum TenantChange {
 pub(super) struct PrimaryUsage {
     /// The current cap.
     pub(super) cap: u32,
-    /// The memory that the primaries use, which can exceed the budget.
-    pub(super) used: u32,
+    /// The most memory that the primaries have recently used, which can exceed the budget.
+    pub(super) peak: u32,
 }
 
 /// The tenants of this node.
@@ -168,6 +167,7 @@ impl TenantRegistry {
             quorum,
             primary_cap: previous
                 .map_or_else(|| Arc::new(FULL_PERMILLE.into()), |tenant| tenant.primary_cap.clone()),
+            primary_peak: previous.map(|tenant| tenant.primary_peak.clone()).unwrap_or_default(),
             kept_overdraft: Arc::default(),
             // `assign_budgets` computes these two below.
             total_bytes: 0,
@@ -265,10 +265,10 @@ impl TenantRegistry {
     /// with an unlimited budget are skipped.
     pub(super) fn update_primary_caps(&self, next_cap: impl Fn(TenantId, PrimaryUsage) -> u32) {
         let _rebalance_guard = lock(&self.rebalance_lock);
-        for (id, tenant) in &self.load().tenants {
-            let Some(BudgetSplit { primaries, .. }) = tenant.budget_split() else { continue };
+        for (id, tenant) in self.load().tenants.iter().filter(|(_, tenant)| tenant.total_bytes != UNLIMITED) {
             let cap = tenant.primary_cap.load(Relaxed);
-            let next = next_cap(*id, PrimaryUsage { cap, used: tenant.permille_of_budget(primaries) });
+            let peak = tenant.permille_of_budget(tenant.sample_primary_peak());
+            let next = next_cap(*id, PrimaryUsage { cap, peak });
             if next != cap {
                 tenant.primary_cap.store(next, Relaxed);
                 tenant.rebalance();
@@ -293,7 +293,7 @@ struct TenantPools {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::table::UNLIMITED, *};
+    use super::*;
 
     /// Returns the limits of the primary pools, ordered by tenant.
     fn budgets(registry: &TenantRegistry) -> Vec<u64> {

@@ -38,6 +38,23 @@ fn tell(partition: u16, from: (&Rig, Replica), to: (&Rig, Replica)) {
         .record_replica_utilization(&queue, to.0.engine.memory.replica_utilization().into_iter().collect());
 }
 
+/// Writes the keys 0, 1, 2 and so on to partition 0.
+fn fill(rig: &Rig, count: usize) {
+    for key in 0..count {
+        rig.ask(0, commands(&[&format!("SET {key} {:0200}", 0)]));
+    }
+}
+
+/// Passes a report of the replica on `OTHER` to its primary.
+fn report(primary: &Rig, utilization: u32) {
+    let queue = primary.engine.replication.queue_to(OTHER).unwrap();
+    primary.engine.memory.record_replica_utilization(&queue, [(TENANT, utilization)].into());
+}
+
+fn limit(rig: &Rig) -> u64 {
+    rig.engine.memory.budget(TENANT).unwrap().limit_bytes.unwrap()
+}
+
 fn all_used(rig: &Rig) -> u64 {
     let budget = rig.engine.memory.budget(TENANT).unwrap();
     budget.used_bytes + budget.replica_bytes
@@ -116,17 +133,53 @@ fn without_eviction_writes_resume_soon_after_an_overfull_replica_has_shrunk() {
 #[test]
 fn the_last_report_of_a_silent_replica_shrinks_its_primary_only_once() {
     let primary = node(ME, LITTLE);
-    for key in 0..1_500 {
-        primary.ask(0, commands(&[&format!("SET {key} {:0200}", 0)]));
-    }
-    let queue = primary.engine.replication.queue_to(OTHER).unwrap();
-    primary.engine.memory.record_replica_utilization(&queue, [(TENANT, 1_200)].into());
+    fill(&primary, 1_500);
+    report(&primary, 1_200);
     for _ in 0..10 {
         primary.clock.advance_ms(500);
         primary.engine.memory.adjust_primary_caps();
     }
     let percent = all_used(&primary) * 100 / LITTLE;
     assert!((75..=80).contains(&percent), "{percent}");
+}
+
+#[test]
+fn a_report_from_before_a_flush_leaves_the_empty_primary_its_memory() {
+    for policy in [PolicyKind::Lru, PolicyKind::Noeviction] {
+        let primary = node(ME, LITTLE);
+        primary.engine.memory.configure_tenant(TENANT, policy, None, false);
+        fill(&primary, 1_500);
+        report(&primary, 1_000);
+        primary.ask(0, KeyspaceCommand::Flush);
+        report(&primary, 1_050);
+        primary.engine.memory.adjust_primary_caps();
+        fill(&primary, 300);
+        assert_eq!(primary.ask(0, commands(&["EXISTS 0 299"])), [number(2)], "{policy:?}");
+    }
+}
+
+#[test]
+fn an_old_peak_does_not_delay_the_cap() {
+    let primary = node(ME, LITTLE);
+    fill(&primary, 1_500);
+    report(&primary, 1_000);
+    primary.ask(0, KeyspaceCommand::Flush);
+    fill(&primary, 100);
+    for _ in 0..4 {
+        primary.engine.memory.adjust_primary_caps();
+    }
+    report(&primary, 1_050);
+    assert!(limit(&primary).abs_diff(all_used(&primary)) <= LITTLE / 1_000, "{}", limit(&primary));
+}
+
+#[test]
+fn the_cap_is_lifted_by_the_first_report_of_free_memory() {
+    let primary = node(ME, LITTLE);
+    fill(&primary, 100);
+    for (utilization, is_capped) in [(1_050, true), (900, true), (880, false)] {
+        report(&primary, utilization);
+        assert_eq!(limit(&primary) < LITTLE / 2, is_capped, "at {utilization}");
+    }
 }
 
 #[test]
