@@ -192,7 +192,8 @@ def insight(predis, base, folder, checks, stack):
     checks.that(admin.latency_reset() == 1 and words(shop.latency_latest), "LATENCY RESET, or a tenant sees the node's")
     checks.that("histogram_usec" in str(admin.execute_command("LATENCY", "HISTOGRAM", "set")), "LATENCY HISTOGRAM")
     checks.that({"p50", "p95", "p99"} <= set(admin.info("latencystats")["latency_percentiles_usec_set"]), "INFO latencystats")
-    for auth, name, count in ((("shop", token), key, 20), (("admin", cluster.admin_token), other, 100)):
+    # A key needs 10 samples to be hot. One command in 128 is sampled, so 6,000 calls yield about 47.
+    for auth, name, count in ((("shop", token), key, 60), (("admin", cluster.admin_token), other, 300)):
         with cluster.raw(node.resp, auth) as raw:
             for _ in range(count):
                 raw.pipeline([("GET", name)] * 100)
