@@ -100,7 +100,12 @@ def test_quorum_partitions_need_an_operator_to_resume_from_a_snapshot_after_a_cr
     assert node.client.get("unsaved") is None
 
 
-def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
+def only_these_wait(cluster, partitions):
+    return without_primary(cluster.status()) == partitions == waiting_for(cluster, "holder")
+
+
+def restart_without_the_last_node(lab):
+    """Stops a cluster with logs cleanly, and starts two of its three nodes. Returns the cluster and the partitions that wait."""
     cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
     STRINGS.replicate(cluster)
     majority, last = Cluster(cluster[:2]), cluster[2]
@@ -113,42 +118,28 @@ def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
     last.stop()
     for node in majority:
         node.spawn()
+    wait_until(lambda: only_these_wait(cluster, owned), "the other partitions have resumed", timeout=50)
+    return cluster, owned
 
-    def only_its_partitions_wait():
-        return without_primary(majority.status()) == owned == waiting_for(majority, "holder")
 
-    wait_until(only_its_partitions_wait, "the other partitions have resumed", timeout=50)
-    assert_stays(only_its_partitions_wait, "the last node is awaited", OBSERVATION_S)
-    last.spawn()
+def test_a_cluster_with_logs_waits_for_the_primary_that_stopped_last(lab):
+    cluster, owned = restart_without_the_last_node(lab)
+    assert_stays(lambda: only_these_wait(cluster, owned), "the last node is awaited", OBSERVATION_S)
+    last = cluster[2].spawn()
     cluster.settle()
     assert_kept(last.client, STRINGS)
     assert cluster.status()["partitions_lost"] == 0
 
 
 def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resuming(lab):
-    cluster = logs.logging_cluster(lab, "everysec", "--replication-factor", 3)
-    STRINGS.replicate(cluster)
-    third = cluster.member(cluster[2])["id"]
-    cluster.stop()
-    # The partitions of the third node wait for it, because it has stopped cleanly.
+    cluster, waiting = restart_without_the_last_node(lab)
     majority = Cluster(cluster[:2])
-
-    def outcome_of_waiting_partitions():
-        for node in majority:
-            node.spawn()
-
-        def only_the_third_node_is_awaited():
-            status = majority[0].status()
-            waits = [(wait["reason"], wait["nodes"], len(wait["partitions"])) for wait in status["waits"]]
-            return waits == [("holder", [third], len(without_primary(status)))]
-
-        wait_until(only_the_third_node_is_awaited, "the other partitions have resumed")
-        return majority[0].ctl_json("cluster", "accept-loss")
-
-    before = outcome_of_waiting_partitions()
-    assert before["complete"] > 0
+    assert majority[0].ctl_json("cluster", "accept-loss")["complete"] == len(waiting)
     majority.crash()
-    assert outcome_of_waiting_partitions()["complete"] == before["complete"]
+    majority.start()
+    wait_until(lambda: not without_primary(majority.status()), "all partitions have resumed")
+    assert waiting.isdisjoint(partition["id"] for partition in majority.status()["partitions"] if partition["lost"])
+    assert_kept(majority[0].client, STRINGS)
 
 
 @pytest.fixture
