@@ -105,7 +105,8 @@ def public_binary(predis):
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_script(request, public_binary, lab, script):
     options = [word for option in options_of(script, request) if option[-1] for word in option]
-    env = os.environ | {"PYTHONUNBUFFERED": "1"}
+    # gRPC's fork support starts threads in a forked child, and they can abort it before it executes the node.
+    env = os.environ | {"PYTHONUNBUFFERED": "1", "GRPC_ENABLE_FORK_SUPPORT": "0"}
     if script in ("applications", "transactions") and find_program("npm"):
         env["NODE_PATH"] = str(libraries.install_once(libraries.install_from_npm, NPM_PACKAGES) / "node_modules")
     path = REPOSITORY / f".ci/acceptance/{script}.py"
