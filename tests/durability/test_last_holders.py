@@ -142,6 +142,37 @@ def test_a_cleanly_closed_log_stays_complete_if_the_next_run_crashes_before_resu
     assert_kept(majority[0].client, STRINGS)
 
 
+def test_a_primary_that_has_recorded_its_clean_stop_is_still_awaited_after_the_others_crash(lab):
+    cluster = logs.logging_cluster(lab, "everysec")
+    STRINGS.replicate(cluster)
+    (leader,) = (node for node in cluster if cluster.member(node)["role"] == "leader")
+    followers = [node for node in cluster if node is not leader]
+    primary, replica = next(pair for pair in itertools.permutations(followers) if cluster.keys_on(*pair))
+    owned = {partition_of(key, logs.PARTITIONS) for key in cluster.keys_on(primary, replica)}
+    primary_id = cluster.member(primary)["id"]
+    # The leader records the stop, but the paused replica cannot take over these partitions.
+    with replica.paused():
+        primary.stop()
+        leader.stop()
+    replica.stop()
+
+    majority = Cluster([leader, replica])
+
+    def only_the_primary_is_awaited():
+        # The other partitions count as lost after the crash, because their logs may lack the last second.
+        status = majority.status()
+        waits = [(wait["reason"], wait["nodes"], set(wait["partitions"])) for wait in status["waits"]]
+        return without_primary(status) == owned and waits == [("holder", [primary_id], owned)]
+
+    for _ in range(2):
+        for node in majority:
+            node.spawn()
+        wait_until(only_the_primary_is_awaited, "the other partitions have resumed", timeout=50)
+        assert_stays(only_the_primary_is_awaited, "the primary is awaited", OBSERVATION_S)
+        assert leader.ctl_json("cluster", "accept-loss")["complete"] == len(owned)
+        majority.crash()
+
+
 @pytest.fixture
 def unreplicated(lab):
     cluster = lab.cluster("--copies", 1)
